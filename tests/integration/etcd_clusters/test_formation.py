@@ -102,6 +102,25 @@ def test_an_etcd_that_a_killed_manager_has_stopped_continues(tmp_path: Path) -> 
         cluster.wait_until_complete()
 
 
+@pytest.mark.slow
+def test_initial_peers_bootstrap_and_recover_while_discovery_fails(tmp_path: Path) -> None:
+    """They waited for discovery, although all of them responded."""
+    with managed_cluster(tmp_path) as cluster:
+        cluster.common["discovery"] |= {"type": "file", "file": str(tmp_path / "absent")}
+        cluster.common["snapshot"] = {"location": str(tmp_path / "backups")}
+        cluster.common["restore"] = "auto"
+        (tmp_path / "backups").mkdir()
+        cluster.form()
+        assert all(machine.logged("relies on initialPeers alone") for machine in cluster.machines)
+        cluster.put("kept", "yes")
+        cluster.machines[0].run("snapshot")
+        for machine in cluster.machines:
+            machine.cut_power()
+            machine.remove_at_once(machine.directory)
+        cluster.form()
+        assert cluster.leader.get("kept") == "yes"
+
+
 def test_the_status_says_that_discovery_fails(tmp_path: Path) -> None:
     """It only said that one of three machines was found."""
     with managed_cluster(tmp_path) as cluster:

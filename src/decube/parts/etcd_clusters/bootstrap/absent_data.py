@@ -94,8 +94,8 @@ def bootstrap_blocker(
     """Return why bootstrapping a new cluster is unsafe now, "" if it is safe.
 
     `missing` has the addresses of the discovered machines that do not respond, and is None until a
-    discovery has succeeded. If they could form a quorum, they may be running the cluster. A cluster
-    of one bootstraps alone.
+    discovery has succeeded or `initialPeers` replace it. If they could form a quorum, they may be
+    running the cluster. A cluster of one bootstraps alone.
     """
     silent = [
         machine.address
@@ -114,7 +114,8 @@ def bootstrap_blocker(
         return ""
     if missing is None:
         return (
-            "the list of machines is not known yet: wait until discovery works, or run "
+            "the list of machines is not known yet: wait until discovery works, or until all "
+            f"`initialPeers` respond, which must be at least {quorum(own.size)} machines; or run "
             "`decube cluster restore --empty` if this is the first start"
         )
     if len(missing) >= quorum(own.size):

@@ -96,11 +96,17 @@ class Bootstrapper:
                 own,
                 self._machines.others(),
                 self._state_file.current.with_data,
-                self._machines.missing() if self._machines.knows_all_machines else None,
+                self._missing_machines(),
             )
         ):
             return Wait(reason)
         return step
+
+    def _missing_machines(self) -> list[str] | None:
+        """Return the listed machines that do not respond, None without a list that counts."""
+        if self._machines.knows_all_machines:
+            return self._machines.missing()
+        return [] if self._machines.are_initial_peers_enough else None
 
     def _obey_restore(self, own: MemberMetadata, others: Sequence[MemberMetadata]) -> BootstrapStep:
         """Bootstrap the etcd cluster for a requested restore, or wait for the machine that does."""
@@ -193,6 +199,8 @@ class Bootstrapper:
             return None
         members = {member.name: member.peer_url for member in proposal.members}
         _log.info("bootstraps a cluster", members=", ".join(members))
+        if (problem := self._machines.discovery_problem) and not self._machines.knows_all_machines:
+            _log.warning("relies on initialPeers alone, because discovery fails", error=problem)
         cluster = InitialCluster(members=members, state="new", token=proposal.token)
         if proposal.source is not None:
             await self._restorer.prepare(proposal.source)

@@ -14,12 +14,17 @@ from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError
 from decube.kit.net.local_addresses import own_addresses
 from decube.kit.tasks import run_in_network_thread
+from decube.parts.etcd_clusters.etcd_api.client import quorum
 from decube.parts.etcd_clusters.peers.metadata import (
     MemberMetadata,
     decode_metadata,
     encode_metadata,
 )
-from decube.parts.etcd_clusters.peers.missing import missing_addresses, resolve_aliases
+from decube.parts.etcd_clusters.peers.missing import (
+    lists_live_quorum,
+    missing_addresses,
+    resolve_aliases,
+)
 
 if TYPE_CHECKING:
     from decube.parts.etcd_clusters.discovery.discovery import Discovery
@@ -30,6 +35,8 @@ _SYSTEM_CLOCK: Final = SystemClock()
 # runs discovery rarely.
 _DISCOVERY_BACKOFF: Final = BackoffPolicy(initial_s=0.5, max_s=15.0)
 _RUNNING_DISCOVERY_INTERVAL_S: Final = 300.0
+# Discovery often fails briefly after a boot, and a running cluster needs time to reach its seeds.
+_FALLBACK_DELAY_S: Final = 10.0
 # Metadata is limited to 64 KiB.
 _PUBLISHED_ADDRESSES_MAX: Final = 100
 _log = structlog.get_logger("decube.cluster")
@@ -67,6 +74,7 @@ class GossipView:
         # The addresses from the last successful discovery with their aliases, or `initialPeers`.
         self._listed: dict[str, tuple[str, ...]] = {}
         self._has_discovered = False
+        self._first_failure_s: float | None = None
 
     def update(self, **fields: object) -> None:
         """Update fields of this machine's metadata, and publish it if it changed."""
@@ -97,12 +105,33 @@ class GossipView:
             bool(self.discovery_problem) and any(peer.discovered for peer in self.alive())
         )
 
+    @property
+    def are_initial_peers_enough(self) -> bool:
+        """Whether `initialPeers` can replace the list of a discovery that keeps failing.
+
+        Those of all live machines must respond, and be a quorum: a cluster that has them as members
+        cannot run elsewhere. A single seed proves nothing, since it may have lost its disk.
+        """
+        failed_at_s = self._first_failure_s
+        if failed_at_s is None or self._clock.monotonic_s() - failed_at_s < _FALLBACK_DELAY_S:
+            return False
+        listed: dict[str, tuple[str, ...]] = {}
+        for peer in self.alive():
+            listed |= peer.initial_peers
+        live, silent = self._live_and_silent()
+        needed = quorum(self.metadata.size)
+        return len(silent) < needed and lists_live_quorum(listed | self._listed, live, needed)
+
     def missing(self) -> list[str]:
         """Return the addresses of the discovered machines that gossip cannot reach."""
         listed: dict[str, tuple[str, ...]] = {}
         if not self._has_discovered:
             for peer in self.alive():
                 listed |= peer.discovered
+        return missing_addresses(listed | self._listed, *self._live_and_silent())
+
+    def _live_and_silent(self) -> tuple[dict[str, tuple[str, ...] | None], list[str]]:
+        """Return the IP addresses of the live machines by gossip address, and the silent ones."""
         others = self.others()
         live = {
             machine.address: machine.metadata.hosts if machine.metadata else None
@@ -110,8 +139,7 @@ class GossipView:
             if machine.state == "alive"
         }
         live[self._gossip.address] = self.metadata.hosts
-        silent = [machine.address for machine in others if machine.state != "alive"]
-        return missing_addresses(listed | self._listed, live, silent)
+        return live, [machine.address for machine in others if machine.state != "alive"]
 
     def desired_size(self, override: int) -> int:
         """Return the desired number of etcd members. A size set by `decube cluster resize` wins.
@@ -148,6 +176,8 @@ class GossipView:
             except DecubeError as error:
                 problem = error.message
                 _log.warning("discovery failed", error=problem)
+                if self._first_failure_s is None:
+                    self._first_failure_s = self._clock.monotonic_s()
             if not problem and addresses != previous:
                 _log.info("found machines", addresses=", ".join(addresses))
                 backoff.reset()
@@ -161,7 +191,9 @@ class GossipView:
             )
             published = dict(islice(self._listed.items(), _PUBLISHED_ADDRESSES_MAX))
             self.update(
-                hosts=tuple(own_addresses()), discovered=published if self._has_discovered else {}
+                hosts=tuple(own_addresses()),
+                discovered=published if self._has_discovered else {},
+                initial_peers={} if self._has_discovered else published,
             )
             if self.metadata.phase == "running":
                 await self._clock.sleep(_RUNNING_DISCOVERY_INTERVAL_S)

@@ -108,6 +108,8 @@ class MemberMetadata(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     hosts: tuple[str, ...] | None = None
     # The gossip addresses from its last successful discovery, each with its aliases.
     discovered: dict[str, tuple[str, ...]] = {}
+    # Until a discovery has succeeded: its `initialPeers`, each with its aliases.
+    initial_peers: dict[str, tuple[str, ...]] = {}
 
 
 def encode_metadata(metadata: MemberMetadata) -> bytes:

@@ -43,6 +43,38 @@ def missing_addresses(
     `listed` has the aliases of each address. `live` has the IP addresses of each machine by its
     gossip address, or None if they are unknown. `silent` has the gossip addresses of the others.
     """
+    missing, unlisted = _match(listed, live)
+    all_listed = set(listed).union(*listed.values())
+    # Machines meet through the list. If it names none of them, it must have translated addresses.
+    is_resolved = all(aliases or _split(entry).is_ip for entry, aliases in listed.items())
+    if is_resolved and len(unlisted) == len(live) > 1 and all_listed.isdisjoint(silent):
+        return sorted(missing)[len(live) :]
+    for address in unlisted:
+        # No machine knows its address behind NAT, so each may account for one public address.
+        candidates = (
+            entry
+            for entry, names in missing.items()
+            if live[address] is None or (not _is_public(address) and any(map(_is_public, names)))
+        )
+        missing.pop(next(candidates, ""), None)
+    return sorted(missing)
+
+
+def lists_live_quorum(
+    listed: Mapping[str, Sequence[str]], live: Mapping[str, Sequence[str] | None], quorum: int
+) -> bool:
+    """Return whether a list names only live machines, and at least `quorum` of them. Pure.
+
+    Unlike `missing_addresses`, it lets no machine stand in for an address that NAT may translate.
+    """
+    missing, unlisted = _match(listed, live)
+    return not missing and len(live) - len(unlisted) >= quorum
+
+
+def _match(
+    listed: Mapping[str, Sequence[str]], live: Mapping[str, Sequence[str] | None]
+) -> tuple[dict[str, set[str]], list[str]]:
+    """Return the entries without a live machine, with their aliases, and the unlisted machines."""
     missing = {address: {address, *aliases} for address, aliases in listed.items()}
     all_listed = set[str]().union(*missing.values())
     claims = {
@@ -57,19 +89,7 @@ def missing_addresses(
         missing = {entry: names for entry, names in missing.items() if own.isdisjoint(names)}
         if own.isdisjoint(all_listed):
             unlisted.append(address)
-    # Machines meet through the list. If it names none of them, it must have translated addresses.
-    is_resolved = all(aliases or _split(entry).is_ip for entry, aliases in listed.items())
-    if is_resolved and len(unlisted) == len(live) > 1 and all_listed.isdisjoint(silent):
-        return sorted(missing)[len(live) :]
-    for address in unlisted:
-        # No machine knows its address behind NAT, so each may account for one public address.
-        candidates = (
-            entry
-            for entry, names in missing.items()
-            if live[address] is None or (not _is_public(address) and any(map(_is_public, names)))
-        )
-        missing.pop(next(candidates, ""), None)
-    return sorted(missing)
+    return missing, unlisted
 
 
 def _is_public(text: str) -> bool:

@@ -175,3 +175,29 @@ async def test_unlisted_machines_do_not_replace_a_silent_quorum(tmp_path: Path) 
         await wait_until_met(machines, 2)
         reason = bootstrap_blocker(machines.metadata, machines.others(), (), machines.missing())
         assert reason.startswith("2 machines that discovery lists do not respond, such as 127.0")
+
+
+@pytest.mark.parametrize(
+    ("first_lists", "second_lists", "is_enough"),
+    [
+        ("127.0.0.1", "127.0.0.1 FIRST", True),
+        ("", "FIRST", False),  # The seed may have lost its disk, and the cluster run without it.
+        ("", "FIRST localhost:PORT", False),  # Two addresses of one machine are no quorum.
+        ("127.0.0.1", "127.0.0.1 FIRST 127.0.0.2", False),
+        ("127.0.0.1 127.0.0.2", "127.0.0.1 FIRST", False),
+    ],
+)
+async def test_initial_peers_replace_discovery_if_all_respond_and_are_a_quorum(
+    tmp_path: Path, first_lists: str, second_lists: str, *, is_enough: bool
+) -> None:
+    """The cluster waited for discovery, even in a recovery from a backup."""
+    clock, peers = ManualClock(), tuple(first_lists.split())
+    async with discovering(tmp_path / "m1", ManualClock(), peers=peers) as (first, address):
+        listed = second_lists.replace("FIRST", address).replace("PORT", address.rpartition(":")[2])
+        async with discovering(tmp_path / "m2", clock, peers=tuple(listed.split())) as (second, _):
+            async with asyncio.timeout(PATIENCE_S):
+                while second.alive() != [first.metadata]:
+                    await second.wait_for_change(PATIENCE_S)
+            assert not second.are_initial_peers_enough, "discovery may still recover"
+            await discover_again(clock)
+            assert second.are_initial_peers_enough is is_enough
