@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import os
 import re
 import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
-from typing import TYPE_CHECKING, Any
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Any
 
 import httpx2
+import pytest
 from tests.support.peers import etcdctl_of, peer
 from tests.support.replication.three_machines import (
     SECRET,
@@ -21,8 +24,7 @@ from tests.support.replication.three_machines import (
 from tests.support.waiting import wait_until
 from tools.servers import DECUBE, NodeProcess
 
-if TYPE_CHECKING:
-    from pathlib import Path
+from decube.parts.etcd_clusters.process.catchup_entries import LARGE_DATABASE_BYTES
 
 PODS = "/api/v1/pods"
 
@@ -67,6 +69,26 @@ def test_any_machine_may_fail_and_all_may_lose_power(tmp_path: Path) -> None:
             server.wait_until_healthy()
         assert {pod["name"] for pod in read(second, PODS)[1]["pods"]} == {"a", "b"}
         assert second.stop() == 0
+
+
+@pytest.mark.slow
+def test_a_member_keeps_a_longer_log_once_its_database_is_large(tmp_path: Path) -> None:
+    """With 1,000 entries at any size, a short restart cost the transfer of gigabytes."""
+
+    def catchup_flags(server: ClusteredServer) -> list[str] | None:
+        with suppress(OSError):
+            if arguments := Path(f"/proc/{server.etcd_pid}/cmdline").read_text():
+                return [argument for argument in arguments.split("\0") if "catchup" in argument]
+        return None
+
+    with three_machines(tmp_path) as (first, second, _):
+        create_pod(first, "a")
+        assert catchup_flags(first) == ["--snapshot-catchup-entries=1000"]
+        (database,) = first.data.glob("**/member/snap/db")
+        os.truncate(database, LARGE_DATABASE_BYTES)
+        wait_until(lambda: catchup_flags(first) == [], "etcd restarts with its own default")
+        assert read(first, f"{PODS}/a")[0] == 200
+        assert catchup_flags(second) == ["--snapshot-catchup-entries=1000"]
 
 
 def test_writes_succeed_while_the_server_that_leads_etcd_stops(tmp_path: Path) -> None:

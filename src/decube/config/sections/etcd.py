@@ -38,9 +38,11 @@ class EtcdSettings(Section, frozen=True, kw_only=True):
         integer_setting(
             "Backend `cluster`, with etcd 3.6 or later: recent writes that each member keeps in "
             "memory. A member that misses more, as in a restart of 5 s at 200 writes a second, "
-            "receives the whole database. With gigabytes, use at least etcd's own default of 5000."
+            "receives the whole database. 0 keeps 1000, and etcd's own default of 5000 once the "
+            "database has 256 MiB; the members restart in turn to apply that.",
+            least=0,
         ),
-    ] = 1000
+    ] = 0
     heartbeat_interval: Annotated[
         int, integer_setting("Backend `cluster`: interval of the leader's heartbeats, in ms.")
     ] = 100

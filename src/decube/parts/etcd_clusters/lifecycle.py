@@ -25,6 +25,7 @@ from decube.parts.etcd_clusters.etcd_api.messages import NO_MEMBER
 from decube.parts.etcd_clusters.leader_transfer import transfer_before_stop
 from decube.parts.etcd_clusters.overview import fetch_overview
 from decube.parts.etcd_clusters.process.binary import Version
+from decube.parts.etcd_clusters.process.catchup_entries import with_catchup_entries
 from decube.parts.etcd_clusters.process.etcd_process import LOG_FILE, STOP_S_MAX, EtcdProcess
 from decube.parts.etcd_clusters.process.flags import command_line, settings_of
 from decube.parts.etcd_clusters.process.log_forwarder import LogForwarder
@@ -155,7 +156,9 @@ class MemberLifecycle:
         process = self._process
         if process is None:
             return False
-        member = self._options.member
+        # A single member has no followers, and its restart would stop the cluster.
+        size = self._disk.database_bytes if self._machines.desired_size(0) > 1 else 0
+        member = with_catchup_entries(self._options.member, size, process.arguments)
         desired = command_line(member, None, Version.parse(process.version))
         return settings_of(desired) != settings_of(
             process.arguments
@@ -231,7 +234,8 @@ class MemberLifecycle:
             installed=self._binaries.versions,
         )
         binary = self._binaries.current
-        arguments = command_line(self._reachable_member(), initial_cluster, binary.version)
+        member = with_catchup_entries(self._reachable_member(), self._disk.database_bytes)
+        arguments = command_line(member, initial_cluster, binary.version)
         _log.info("starts etcd", version=str(binary.version), path=str(binary.path))
         self._logs.recent_errors.clear()
         trusted = trusted_ca_hash(self._options.member)

@@ -61,6 +61,14 @@ class MemberDisk:
                 hint="mount the disk, or run this command as its owner",
             ) from error
 
+    @property
+    def database_bytes(self) -> int:
+        """The size of etcd's database file, 0 without one."""
+        try:
+            return (self.member / "snap" / "db").stat().st_size
+        except OSError:
+            return 0
+
     def set_aside(self, reason: str) -> Path | None:
         """Rename the member's data out of the way. Return its new path, None if there was none."""
         timestamp = f"{self._clock.now():%Y%m%dT%H%M%S%f}"

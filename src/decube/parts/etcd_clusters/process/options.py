@@ -25,6 +25,7 @@ class Tuning(msgspec.Struct, frozen=True, kw_only=True):
     heartbeat_interval_ms: int | None = None
     election_timeout_ms: int | None = None
     snapshot_count: int | None = None
+    # 0 chooses by the size of the database: see `catchup_entries.py`.
     snapshot_catchup_entries: int | None = None
     max_snapshots: int | None = None
     max_wals: int | None = None
