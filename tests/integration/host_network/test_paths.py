@@ -12,6 +12,7 @@ from tests.support.nodes.network_node import DUAL_STACK, IPV6_ONLY, NetworkNode,
 from tests.support.waiting import wait_until
 
 from decube.model.cluster_networks import DEFAULT_NETWORKS
+from decube.parts.orchestrator.agent.network.cni_config import build_cni_config
 from decube.parts.orchestrator.agent.network.paths.plan import VXLAN_LINK
 
 if TYPE_CHECKING:
@@ -113,6 +114,29 @@ def test_the_mtu_of_running_pods_follows_the_link(tmp_path: Path, ending: ExitSt
             wait_until(lambda node=node, mtu=mtu: pod_mtu(node) == mtu - 50, "the pod is resized")
             assert f"mtu {mtu - 50} " in node.run(f"ip link show {VXLAN_LINK}")
         lab.wait_for_path(VXLAN_LINK)
+
+
+def test_an_upgraded_node_keeps_its_mtu_until_its_first_tunnel(
+    tmp_path: Path, ending: ExitStack
+) -> None:
+    """Its running pods got 1450 at the upgrade, although all paths were direct."""
+    lab = Lab(DEFAULT_NETWORKS, tmp_path, ending)
+    old, new = lab.nodes
+    old.cni.config_directory.mkdir()
+    old.cni.config_file.write_text(build_cni_config(old.cni, old.peer.pod_cidrs, 0).content)
+    ending.enter_context(new.running(lab.peers))
+    new.add_pod()
+    with old.running(lab.peers):
+        old.add_pod()
+        wait_until(lambda: pod_mtu(new) == 1450, "a new node leaves room for the tunnel")
+        lab.wait_for_path("eth0")
+    with old.running(lab.peers):
+        lab.wait_for_path("eth0")
+        assert pod_mtu(old) == 1500
+        lab.on_switch(LIKE_A_CLOUD)
+        lab.wait_for_path(VXLAN_LINK)
+        wait_until(lambda: '"mtu": 1450' in old.cni.config_file.read_text(), "new pods get less")
+        wait_until(lambda: pod_mtu(old) == 1450, "the running pod is resized")
 
 
 def test_a_peer_without_a_key_gets_no_plain_text(tmp_path: Path, ending: ExitStack) -> None:

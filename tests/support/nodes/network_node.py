@@ -22,7 +22,11 @@ from decube.kit.clock import SystemClock
 from decube.kit.net.ip_families import ip_family_of
 from decube.kit.tasks import run_all
 from decube.model.cluster_networks import ClusterNetworks
-from decube.parts.orchestrator.agent.network.cni_config import BRIDGE, CniPaths
+from decube.parts.orchestrator.agent.network.cni_config import (
+    BRIDGE,
+    CniPaths,
+    is_configured_without_mtu,
+)
 from decube.parts.orchestrator.agent.network.firewall.controller import FirewallController
 from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
 from decube.parts.orchestrator.agent.network.paths.controller import (
@@ -80,7 +84,7 @@ class NetworkNode:
         self.pod_ips = [str(ip_network(cidr)[2]) for cidr in pod_cidrs]
         self.problems = NodeProblemTracker()
         self._networks = networks
-        self._cni = CniPaths(directory / self.peer.name, directory / self.peer.name)
+        self.cni = CniPaths(directory / self.peer.name, directory / self.peer.name)
 
     def close(self) -> None:
         """End the pod."""
@@ -161,7 +165,7 @@ class NetworkNode:
             )
 
         def plan_bridge(observed: ObservedNetwork) -> DesiredNetwork:
-            config = PodNetworkConfig(own.pod_cidrs, networks, self._cni, paths.pod_mtu(observed))
+            config = PodNetworkConfig(own.pod_cidrs, networks, self.cni, paths.pod_mtu(observed))
             return plan_pod_bridge(config, observed)
 
         def publish(key: bytes) -> None:
@@ -169,7 +173,12 @@ class NetworkNode:
                 membership.publish_own_wireguard_key(key)
 
         paths = InterNodeRouteController(
-            networks, reconciler, problems, clock, on_wireguard_key=publish
+            networks,
+            reconciler,
+            problems,
+            clock,
+            on_wireguard_key=publish,
+            has_default_mtu=is_configured_without_mtu(self.cni),
         )
         bridge_failed = NodeProblemType(NETWORK_UNAVAILABLE, "PodNetworkFailed")
         reconciler.add_desired_state_provider(

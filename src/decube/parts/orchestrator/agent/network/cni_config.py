@@ -86,6 +86,14 @@ def read_configured_pod_cidrs(paths: CniPaths) -> tuple[str, ...]:
         return ()
 
 
+def is_configured_without_mtu(paths: CniPaths) -> bool:
+    """Return whether the agent's configuration sets no MTU, like that of older releases."""
+    try:
+        return "mtu" not in json.loads(paths.config_file.read_bytes())["plugins"][0]
+    except (OSError, ValueError, LookupError, TypeError):
+        return False
+
+
 def list_cni_configs(directory: Path) -> list[Path]:
     """Return the configuration files in a directory, in the order of a runtime's preference."""
     return sorted(

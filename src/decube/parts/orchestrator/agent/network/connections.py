@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from decube.kit.errors import Unavailable
 from decube.kit.tasks import wait_for_any
+from decube.parts.orchestrator.agent.network.cni_config import CniPaths, is_configured_without_mtu
 from decube.parts.orchestrator.agent.network.firewall.controller import (
     FirewallController,
     remove_firewall_rules,
@@ -64,6 +65,7 @@ class RouteAndFirewallManager:
             clock,
             on_wireguard_key=self._membership.publish_own_wireguard_key,
             configured_mtu=options.pod_mtu,
+            has_default_mtu=is_configured_without_mtu(CniPaths(options.cni, options.data)),
         )
         self._update_routes_and_firewall()
 

@@ -67,6 +67,7 @@ class InterNodeRouteController:
         *,
         on_wireguard_key: Callable[[bytes], None],
         configured_mtu: int = 0,
+        has_default_mtu: bool = False,
     ) -> None:
         self._on_wireguard_key = on_wireguard_key
         self._wireguard = WireGuardDevice()
@@ -74,6 +75,7 @@ class InterNodeRouteController:
         self._reconciler = reconciler
         self._problems = problems
         self._configured_mtu = configured_mtu
+        self._keeps_default_mtu = has_default_mtu and not configured_mtu
         self._prober = PeerReachabilityProber(self._handle_peer_reachability_results, clock)
         self._inputs: InterNodeRoutingInputs | None = None
         self._plan: InterNodeRoutingPlan | None = None
@@ -103,7 +105,12 @@ class InterNodeRouteController:
         await self._prober.run()
 
     def pod_mtu(self, observed: ObservedNetwork) -> int:
-        """Return the pod MTU. It leaves room for tunnel headers even while routes are direct."""
+        """Return the pod MTU. It leaves room for tunnel headers even while routes are direct.
+
+        A node of an older release keeps CNI's default, which is 0 here, until it first needs less.
+        """
+        if self._keeps_default_mtu:
+            return 0
         if not self._configured_mtu and not self._tunnel_mode and BRIDGE in observed.links:
             return self._clamp_to_ipv6_minimum_mtu(observed.links[BRIDGE].mtu)
         return self._clamp_to_ipv6_minimum_mtu(self._configured_mtu or self._tunnel_mtu(observed))
@@ -145,6 +152,10 @@ class InterNodeRouteController:
         self._plan = plan_routes_to_peers(
             local, list(inputs.peers.values()), self._is_direct_working, observed
         )
+        has_tunnel = bool(self._plan.network.links)
+        if self._keeps_default_mtu and (has_tunnel or self._underlay_mtu < mtu.ETHERNET_MTU):
+            _log.warning("pods get a smaller MTU, to fit their paths", mtu=local.tunnel_mtu)
+            self._keeps_default_mtu = False
         return self._plan.network
 
     async def _update_peer_probes_pod_mtu_and_wireguard(self, observed: ObservedNetwork) -> None:
@@ -170,7 +181,8 @@ class InterNodeRouteController:
             self._on_wireguard_key(self._wireguard.public_key)
 
     async def _update_pod_interface_mtu(self, observed: ObservedNetwork) -> None:
-        size = self.pod_mtu(observed)
+        if not (size := self.pod_mtu(observed)):
+            return
         ports = [
             link.name
             for link in observed.links.values()
