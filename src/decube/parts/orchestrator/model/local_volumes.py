@@ -90,6 +90,11 @@ def volume_directory_state(volume: PersistentVolume) -> str:
     return annotations_of(volume).get(STATE, "")
 
 
+def predates_directory_states(volume: PersistentVolume) -> bool:
+    """Return whether an older release made a volume, and no agent has seen its directory since."""
+    return GENERATION not in annotations_of(volume)
+
+
 def local_pv_generation_annotation(volume: PersistentVolume) -> int:
     """Return a local PV's generation annotation as an integer, or 0 if it is missing or invalid.
 

@@ -2,6 +2,9 @@
 
 `model/local_volumes.py` describes the protocol. A directory without a PersistentVolume is an
 orphan: it is reported, and stays until an administrator adopts or removes it.
+
+A volume of an older release has no state that tells an unused one from one whose files are lost. It
+counts as unused only if this node's storage has not changed since the volume was created.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ import errno
 import re
 import shutil
 from contextlib import suppress
+from datetime import datetime
 from typing import TYPE_CHECKING, Final, NamedTuple
 from weakref import WeakValueDictionary
 
@@ -36,6 +40,7 @@ from decube.parts.orchestrator.model.local_volumes import (
     local_pv_generation_annotation,
     node_name_of_local_volume,
     orphaned_volume_directories,
+    predates_directory_states,
     to_on_disk_volume_record,
     volume_directory_state,
 )
@@ -85,12 +90,16 @@ class LocalPathVolumeManager:
         self._orphans: dict[str, OnDiskVolumeRecord] = {}
         self._missing: dict[str, str] = {}
         self._failures: dict[str, str] = {}
+        self._used_older_volumes: set[str] = set()
+        """Those with a directory since this process started: an older server rejects reports."""
 
-    async def prepare_volume_for_pod(self, name: str, pod_uid: str) -> None:
+    async def prepare_volume_for_pod(self, name: str, pod_uid: str) -> bool:
         """Record that a pod uses a volume, and create its directory on first use.
 
-        Raises `DecubeError` and `OSError`.
+        Returns whether that gave a volume of an older release its directory. Raises `DecubeError`
+        and `OSError`.
         """
+        existed = self.volume_directory_exists(name)
         try:
             await self._reconcile_volume(name, pod_uid)
         except DecubeError:
@@ -98,6 +107,8 @@ class LocalPathVolumeManager:
             self._dirty.add(name)
             if not self.volume_directory_exists(name):
                 raise
+        is_created = not existed and self.volume_directory_exists(name)
+        return is_created and name in self._used_older_volumes
 
     def volume_directory_exists(self, name: str) -> bool:
         """Return whether the directory of a volume exists."""
@@ -197,7 +208,12 @@ class LocalPathVolumeManager:
             if exists:
                 self._orphans[name] = record or OnDiskVolumeRecord()
             return
-        plan = compute_desired_directory_state(volume, record, exists=exists, pod_uid=pod_uid)
+        is_unused = record is None and self._is_unused_older_volume(volume)
+        plan = compute_desired_directory_state(
+            volume, record, exists=exists, pod_uid=pod_uid, is_unused=is_unused
+        )
+        if predates_directory_states(volume) and (exists or plan.record is not None):
+            self._used_older_volumes.add(name)
         if plan.state == VolumeDirectoryState.DELETED:
             await asyncio.to_thread(storage.remove, name)
         elif plan.state == VolumeDirectoryState.PRESENT and not exists:
@@ -214,6 +230,14 @@ class LocalPathVolumeManager:
         # Save the record last: a record that is newer than its volume indicates a restore.
         if plan.record is not None and plan.record != record:
             await asyncio.to_thread(storage.save_volume_metadata, name, plan.record)
+
+    def _is_unused_older_volume(self, volume: PersistentVolume) -> bool:
+        """Return whether a volume of an older release has never had a directory on this node."""
+        metadata = volume["metadata"]
+        if not predates_directory_states(volume) or metadata["name"] in self._used_older_volumes:
+            return False
+        created_s = datetime.fromisoformat(metadata["creationTimestamp"]).timestamp()
+        return self._storage.changed_before_start_s < created_s
 
     async def _annotate_node_with_orphaned_volumes(self, node: Node | None) -> None:
         """List the directories that have no PersistentVolume in an annotation of the Node."""
@@ -237,8 +261,12 @@ def compute_desired_directory_state(
     *,
     exists: bool,
     pod_uid: str = "",
+    is_unused: bool = False,
 ) -> DesiredVolumeDirectoryState:
-    """Decide whether a local volume's directory should exist, and which metadata to save."""
+    """Decide whether a local volume's directory should exist, and which metadata to save.
+
+    `is_unused` means that the node has never had its directory, whatever its state says.
+    """
     generation = local_pv_generation_annotation(volume)
     current = to_on_disk_volume_record(volume)
     last = record or replace(current, policy="Delete")
@@ -247,7 +275,8 @@ def compute_desired_directory_state(
         return DesiredVolumeDirectoryState(
             VolumeDirectoryState.KEPT if exists and is_restored else VolumeDirectoryState.DELETED
         )
-    if not exists and volume_directory_state(volume) != VolumeDirectoryState.PENDING:
+    is_pending = is_unused or volume_directory_state(volume) == VolumeDirectoryState.PENDING
+    if not exists and not is_pending:
         return DesiredVolumeDirectoryState(VolumeDirectoryState.MISSING)
     if not exists and not pod_uid:
         return DesiredVolumeDirectoryState(VolumeDirectoryState.PENDING)
@@ -276,6 +305,12 @@ class LocalVolumeDirectoryStore:
         for path in (self._volumes, self._records):
             path.mkdir(parents=True, exist_ok=True)
             path.chmod(0o700)
+        # If empty, it may be the mount point of an absent disk, which any pod may have used.
+        witnesses = [self._volumes] if self.volume_names() else [self._volumes, directory / "pods"]
+        self.changed_before_start_s = max(
+            path.stat().st_mtime for path in witnesses if path.exists()
+        )
+        """The latest time at which an earlier agent may have added or lost a directory."""
 
     def path(self, name: str) -> Path:
         """Return the directory of a volume."""

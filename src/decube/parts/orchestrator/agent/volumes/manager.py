@@ -234,7 +234,7 @@ class VolumeManager:
     ) -> None:
         """Prepare a node-local PV. Apply its first pod's `fsGroup`, except to plain `hostPath`."""
         if is_local_path_volume(persistent):
-            await self._local.prepare_volume_for_pod(name_of(persistent), uid_of(pod))
+            await self._prepare_local_path_volume(pod, name_of(persistent))
         containers = [container["name"] for container in all_containers(pod["spec"])]
         if volume["name"] not in volume_names_mounted_by_containers(pod, containers):
             return  # A raw device must not be formatted.
@@ -249,6 +249,11 @@ class VolumeManager:
                 f"{name_of(persistent)} has GID {group}. The volume may not be shareable."
             )
             self._events.record_pod_event(pod, "AlreadyMountedVolume", message, is_warning=True)
+
+    async def _prepare_local_path_volume(self, pod: Pod, name: str) -> None:
+        if await self._local.prepare_volume_for_pod(name, uid_of(pod)):
+            message = f"The volume {name} of an older release had no directory, and starts empty."
+            self._events.record_pod_event(pod, "EmptyVolumeCreated", message, is_warning=True)
 
     def _is_claim_used_by_other_pod(self, pod: Pod, volume: Volume) -> bool:
         claim = pvc_name_of_pod_volume(pod, volume)
@@ -333,7 +338,7 @@ class VolumeManager:
             return await self._mount_nfs(pod, volume, _nfs_export_of_claim(volume, persistent))
         if is_local_path_volume(persistent) and not self._local.volume_directory_exists(name):
             # The directory vanished under a running pod, and may have been recreated since.
-            await self._local.prepare_volume_for_pod(name, uid_of(pod))
+            await self._prepare_local_path_volume(pod, name)
         return await self._mount_if_block_device(pod, volume, persistent)
 
     async def find_mounted_claim(self, pod: Pod, volume: Volume, claim: str) -> MountedClaim:

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import os
 from typing import TYPE_CHECKING
 
 import pytest
 
-from decube.parts.orchestrator.agent.volumes.local import compute_desired_directory_state
+from decube.parts.orchestrator.agent.volumes.local import (
+    LocalVolumeDirectoryStore,
+    compute_desired_directory_state,
+)
 from decube.parts.orchestrator.model.local_volumes import (
     DELETED_CLAIM,
     OnDiskVolumeRecord,
@@ -15,6 +19,8 @@ from decube.parts.orchestrator.model.local_volumes import (
 )
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from decube.parts.orchestrator.model.api import PersistentVolume, PersistentVolumeSpec
 
 RECORD = OnDiskVolumeRecord(generation=3, claim_uid="claim", pod_uid="pod")
@@ -88,3 +94,24 @@ def test_a_restored_volume_catches_up_unless_it_was_retained_since() -> None:
         compute_desired_directory_state(restored, retained, exists=True, pod_uid="next").record
         is None
     )
+
+
+@pytest.mark.parametrize(
+    ("directories", "changed_s"),
+    [
+        ({"storage/other": 50, "storage": 100, "pods": 200}, 100),
+        ({"storage": 100, "pods": 200}, 200),  # The disk of `storage` may not be mounted.
+    ],
+)
+def test_the_last_change_of_the_storage_is_known(
+    tmp_path: Path, directories: dict[str, int], changed_s: int
+) -> None:
+    for name, modified_s in directories.items():
+        (tmp_path / name).mkdir(parents=True, exist_ok=True)
+        os.utime(tmp_path / name, (modified_s, modified_s))
+    assert LocalVolumeDirectoryStore(tmp_path).changed_before_start_s == changed_s
+
+
+def test_a_new_disk_proves_nothing_about_existing_volumes(tmp_path: Path) -> None:
+    replaced_s = tmp_path.stat().st_mtime
+    assert LocalVolumeDirectoryStore(tmp_path).changed_before_start_s >= replaced_s
