@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 import time
 from typing import TYPE_CHECKING
@@ -13,12 +14,13 @@ from tests.support.nodes.containerd import IMAGE, private_containerd
 from tests.support.old_release import COMMIT, extract_old_program
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS
+from decube.parts.orchestrator.model.kinds import NODES, PERSISTENT_VOLUME_CLAIMS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+LICENCE = "example.com/licence"
 
 
 @pytest.fixture(scope="module")
@@ -54,6 +56,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 def use_old_release(server: Cluster, agent: Agent) -> None:
     """Leave a running pod, a volume that is lost, and one that the stopped agent has not seen."""
+    patch_status(server, {"allocatable": {LICENCE: "2"}})
     storage = agent.directory / "data" / "storage"
     start_pod_with_claim(server, "running")
     lost = start_pod_with_claim(server, "lost")
@@ -63,6 +66,11 @@ def use_old_release(server: Cluster, agent: Agent) -> None:
     shutil.rmtree(storage / lost)
     wait_until(lambda: time.time_ns() > storage.stat().st_mtime_ns + 10**9, "a second has passed")
     start_pod_with_claim(server, "unused")
+
+
+def patch_status(server: Cluster, status: object) -> None:
+    patch = json.dumps({"status": status})
+    server.kubectl("patch", "node", "one", "--subresource=status", "--type=merge", "-p", patch)
 
 
 def start_pod_with_claim(server: Cluster, name: str) -> str:
@@ -103,3 +111,16 @@ def test_pods_keep_their_mtu(cluster: Cluster) -> None:
     cluster.wait_for_ready_pods("new")
     for pod in ("running", "new"):
         assert "mtu 1500" in cluster.kubectl("exec", pod, "--", "ip", "link", "show", "eth0")
+
+
+def test_an_extended_resource_is_copied_to_the_capacity_once(cluster: Cluster) -> None:
+    """The agent removed it from `allocatable`, and its pods stayed pending."""
+    resources = {"limits": {LICENCE: "1"}}
+    cluster.run_pod("user", containers=[{"name": "main", "image": IMAGE, "resources": resources}])
+    cluster.wait_for_ready_pods("user")
+    assert cluster.objects.get(NODES, "one")["status"]["capacity"][LICENCE] == "2"
+    patch_status(cluster, {"capacity": {LICENCE: None}})
+    wait_until(
+        lambda: LICENCE not in cluster.objects.get(NODES, "one")["status"]["allocatable"],
+        "the resource is removed",
+    )

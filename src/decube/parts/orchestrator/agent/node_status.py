@@ -19,6 +19,7 @@ from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.metadata import Object, annotations_of, labels_of
 from decube.parts.orchestrator.model.nodes import LABEL_ARCH, LABEL_OS, node_owner_reference
 from decube.parts.orchestrator.model.resource_lists import is_native_resource
+from decube.parts.orchestrator.model.version import parse_decube_agent_version
 from decube.parts.orchestrator.model.volumes import SUPPORTS_LOCAL_VOLUMES
 from decube.parts.orchestrator.node_state.lease import (
     RENEW_INTERVAL_S,
@@ -319,7 +320,9 @@ class NodeStatusUpdater:
     async def _patch_node_status(self, status: NodeStatus, node: Node) -> None:
         """Patch the Node's status. `node` is the cached Node, {} until the informer has synced."""
         patch: dict[str, object] = {**status}
-        patch["allocatable"] = {**status["allocatable"], **_extended_resources_patch(node)}
+        kept = _extended_resources_of_older_agent(node)
+        patch["capacity"] = {**status["capacity"], **kept}
+        patch["allocatable"] = {**status["allocatable"], **_extended_resources_patch(node), **kept}
         patch["nodeInfo"] = {"swap": None, **status["nodeInfo"]}  # It may have been turned off.
         del patch["addresses"]
         path = NODES.path(name=self._host.name, subresource="status")
@@ -362,6 +365,21 @@ def _extended_resources_patch(node: Node) -> dict[str, str | None]:
         name: capacity.get(name)
         for name in capacity | allocatable
         if not is_native_resource(name) and capacity.get(name) != allocatable.get(name)
+    }
+
+
+def _extended_resources_of_older_agent(node: Node) -> dict[str, str]:
+    """Return those that are only in `allocatable`, which was enough for agents without a version.
+
+    The patch that copies them to `capacity` also reports the version, so that happens once.
+    """
+    status = node.get("status", {})
+    if parse_decube_agent_version(status.get("nodeInfo", {}).get("kubeletVersion", "")) != "":
+        return {}
+    return {
+        name: amount
+        for name, amount in status.get("allocatable", {}).items()
+        if not is_native_resource(name) and name not in status.get("capacity", {})
     }
 
 
