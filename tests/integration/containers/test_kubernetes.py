@@ -53,7 +53,7 @@ def start(executor: ExecutorProcess, cluster: Kubernetes) -> None:
 @pytest.mark.usefixtures("executor")
 def test_output_exit_code_and_removal(server: JobServer, cluster: Kubernetes) -> None:
     run = server.submit(
-        *("sh", "-c", "echo a $KEY '$(KEY) $$'; sleep 1; printf end; exit 3"),
+        *("sh", "-c", "echo a $KEY '$(KEY) $$' $0; sleep 1; printf end; exit 3", "$(KEY)"),
         image_name=IMAGE,
         environment={"KEY": "hunter2"},
         secret_names=("KEY",),
@@ -61,7 +61,9 @@ def test_output_exit_code_and_removal(server: JobServer, cluster: Kubernetes) ->
     wait_until(lambda: cluster.items("pods"), "there is a pod")
     assert b"hunter2" not in cluster.get("/api/v1/namespaces/default/pods")
     server.wait(run)
-    assert (run.state, run.exit_code, run.log) == ("FAILED", 3, b"a *** $(KEY) $$\nend")
+    warning, _, log = run.log.partition(b"\n")
+    assert b"$(KEY) is not replaced" in warning
+    assert (run.state, run.exit_code, log) == ("FAILED", 3, b"a *** $(KEY) $$ ***\nend")
     for kind in ("jobs", "pods", "secrets"):
         wait_until(lambda kind=kind: not cluster.items(kind), f"the {kind} are removed")
 

@@ -16,6 +16,10 @@ from decube.kit.backoff import Backoff
 from decube.kit.errors import Conflict, DecubeError, Denied, Internal, NotFound, Unavailable
 from decube.parts.jobs.executor.runtimes.interface import EXCHANGE, OUTPUTS
 from decube.parts.jobs.executor.runtimes.kubernetes_api import NamespaceClient, PodLogFollower
+from decube.parts.jobs.executor.runtimes.kubernetes_command import (
+    command_for_kubelet,
+    reference_warnings,
+)
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -102,6 +106,8 @@ class KubernetesJob:
     async def prepare(self, note: Callable[[str], None]) -> None:
         """Create the Secret with the attempt's environment variables."""
         self._note = note
+        for warning in reference_warnings(self._request["command"], self._request["environment"]):
+            note(warning)
         secret = {
             "metadata": {"name": self._name, "labels": {_OWNER_LABEL: self._backend.owner}},
             "stringData": self._request["environment"],
@@ -129,8 +135,7 @@ class KubernetesJob:
             "resources": {"limits": {name: str(limit) for name, limit in limits.items() if limit}},
         }
         if request["command"]:
-            # The kubelet would expand `$(NAME)`, and so make an argument part of a script.
-            container["command"] = [word.replace("$", "$$") for word in request["command"]]
+            container["command"] = command_for_kubelet(request["command"])
         if self._message_path:
             container["terminationMessagePath"] = self._message_path
         pod: Json = {
