@@ -25,7 +25,12 @@ from decube.migration.options import (
     MigrationObserver,
     MigrationOptions,
 )
-from decube.migration.preflight import check_source_not_rolled_back, current_revision, preflight
+from decube.migration.preflight import (
+    REVISION_GAP_LONG,
+    check_source_not_rolled_back,
+    current_revision,
+    preflight,
+)
 from decube.migration.record import Stage
 from decube.migration.replica import Replica, Replicator
 from decube.migration.target import Target
@@ -71,6 +76,8 @@ class Migration:
         plan = await preflight(context)
         record, switch_s = plan.record, None
         if record.stage is not Stage.SWITCHED:
+            if plan.revision_gap > REVISION_GAP_LONG:
+                await context.observer.confirm_long_revision_gap()
             if context.options.makes_read_only and record.writes:
                 # An earlier start may have been killed during the switch.
                 await make_source_writable(context.source)

@@ -43,6 +43,10 @@ class MigrationObserver(Protocol):
         """Report the progress of an activity."""
         ...
 
+    async def confirm_long_revision_gap(self) -> None:
+        """Wait until the operator accepts that raising the revision takes hours."""
+        ...
+
     async def wait_for_confirmation(self) -> None:
         """Wait until the operator confirms the cutover."""
         ...

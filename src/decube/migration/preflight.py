@@ -35,16 +35,17 @@ if TYPE_CHECKING:
     from decube.store.remote import RemoteStore
     from decube.store.types import Event
 
-REVISION_GAP_MAX: Final = 500_000_000
-"""A restore or a promotion adds at least twice as much."""
+REVISION_GAP_LONG: Final = 500_000_000
+"""Above it, the operator is warned. A restore or a promotion adds at least twice as much."""
 _REVISIONS_PER_MINUTE: Final = 1_000_000
 
 
 class MigrationPlan(msgspec.Struct, frozen=True):
-    """The checkpoint to resume from, or a new one, and the number of keys at the source."""
+    """The checkpoint to start from, the number of keys, and the target's revision gap."""
 
     record: MigrationRecord
     keys: int
+    revision_gap: int
 
 
 async def preflight(context: MigrationContext) -> MigrationPlan:
@@ -79,13 +80,6 @@ async def preflight(context: MigrationContext) -> MigrationPlan:
     else:
         record = await _find_resume_checkpoint(context, stored)
     below = max(0, source.revision - target.revision) if context.options.raises_revision else 0
-    if below > REVISION_GAP_MAX:
-        raise Invalid(
-            f"the revision of the target {describe_revision_gap(below)}",
-            field="to",
-            hint="start the target at the source's revision, or add --without-revision and restart"
-            " all clients after the switch: see docs/howto/migrate.md#a-high-revision",
-        )
     keys = await count_keys(context.source, prefixes.source)
     context.observer.report_stage(
         "checked",
@@ -99,7 +93,7 @@ async def preflight(context: MigrationContext) -> MigrationPlan:
         continues=stored is not None,
         switched=record.stage is Stage.SWITCHED,
     )
-    return MigrationPlan(record, keys)
+    return MigrationPlan(record, keys, below)
 
 
 def describe_revision_gap(below: int) -> str:

@@ -115,10 +115,8 @@ def test_an_unreachable_source_is_named(closed: str) -> None:
     assert "is --from the address of an etcd" in done.stderr
 
 
-async def test_the_revision_of_a_restored_store_is_out_of_reach(
-    target: str, tmp_path: Path
-) -> None:
-    """The command promised minutes, and would have written for days."""
+async def test_the_revision_of_a_restored_store_gets_a_warning(target: str, tmp_path: Path) -> None:
+    """The command promised minutes, and would have written for days. Then it rejected that."""
     async with embedded() as lost:
         await lost.txn(Txn(success=(Put(b"a", b"v"),)))
         async with lost.dump() as dump:
@@ -127,9 +125,22 @@ async def test_the_revision_of_a_restored_store_is_out_of_reach(
     async with embedded(tmp_path / "restored") as restored, serving(restored) as source:
         async with Migrating.start(source, target, "--dry-run") as migrating:
             code, message = await migrating.ended()
-        assert code == 2
+        assert code == 0
         assert "hours of CPU time" in message
         assert "--without-revision" in message
+        command = ("migrate", "--from", source, "--to", target, "--copy-only")
+        code, shown = await asyncio.to_thread(
+            Cli().on_a_terminal, *command, typed="\x03", after="start nevertheless"
+        )
+        assert (code, await contents(target)) == (130, {}), shown
+        async with (
+            embedded() as other,
+            serving(other) as address,
+            Migrating.start(source, address, "--yes"),
+            asyncio.timeout(60),
+        ):
+            while (await other.range(COUNT)).revision < 100:  # noqa: ASYNC110 - another process
+                await asyncio.sleep(0.05)
         async with Migrating.start(source, target, "--yes", "--without-revision") as migrating:
             await migrating.finished()
     assert await contents(target) == {b"a": (b"v", 0)}

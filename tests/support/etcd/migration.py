@@ -61,6 +61,9 @@ class Stages:
     def report_progress(self, activity: str, done: int, total: int | None) -> None:
         """Ignore progress."""
 
+    async def confirm_long_revision_gap(self) -> None:
+        """Accept it."""
+
     async def wait_for_confirmation(self) -> None:
         """Switch at once."""
 

@@ -65,7 +65,8 @@ def migrate(
         decube migrate --from http://a:2379 --to http://b:2379 --yes -o json
     """
     asks = not (yes or scope.copy_only or dry_run)
-    if asks and (sys.stdin is None or not sys.stdin.isatty()):
+    has_terminal = sys.stdin is not None and sys.stdin.isatty()
+    if asks and not has_terminal:
         raise Invalid(
             "--yes is required to switch without a terminal", field="yes", hint="or --copy-only"
         )
@@ -75,6 +76,7 @@ def migrate(
     printer = MigrationPrinter(
         is_json=output == "json",
         asks=asks,
+        is_attended=has_terminal and not yes,
         source_url=source.from_url,
         target_url=target.to_url,
         source_state=f". {source.from_url} is read-only" if options.makes_read_only else "",

@@ -8,6 +8,7 @@ import termios
 from contextlib import ExitStack
 from typing import Any, Final
 
+from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import as_json, print_line
 from decube.cli.terminal.progress import ProgressCallback, progress_bar
 from decube.kit.errors import Invalid
@@ -23,15 +24,17 @@ _STAGE_MESSAGES: Final = {
 }
 _NOTICEABLE_REVISION_GAP: Final = 300_000
 _PROMPT: Final = "Press Enter to switch, or Ctrl-C to stop: the next start continues. "
+_LONG_GAP_PROMPT: Final = "Press Enter to start nevertheless, or Ctrl-C to stop. "
 
 
 class MigrationPrinter:
     """Prints a line for each stage, and draws the progress between them."""
 
-    def __init__(self, *, is_json: bool, asks: bool, **names: str) -> None:
+    def __init__(self, *, is_json: bool, asks: bool, is_attended: bool, **names: str) -> None:
         self.has_switched = False
         self._is_json = is_json
         self._asks = asks
+        self._is_attended = is_attended
         self._names = names
         self._activity = ""
         self._bar = ExitStack()
@@ -43,9 +46,11 @@ class MigrationPrinter:
         self.has_switched |= stage == "switched" or bool(details.get("switched"))
         if self._is_json:
             print_line(as_json({"stage": stage, **details}))
-            return
-        text = _STAGE_MESSAGES[stage].format(**self._names, **details, **_message_fields(details))
-        print_line(f"{stage:<9} {text}")
+        else:
+            fields = {**self._names, **details, **_message_fields(details)}
+            print_line(f"{stage:<9} {_STAGE_MESSAGES[stage].format(**fields)}")
+        if isinstance(below := details.get("below"), int):
+            _warn_about_long_revision_gap(below)
 
     def report_progress(self, activity: str, done: int, total: int | None) -> None:
         """Update the progress bar."""
@@ -55,28 +60,47 @@ class MigrationPrinter:
             self._draw = self._bar.enter_context(progress_bar(activity, in_bytes=False))
         self._draw(done, total)
 
+    async def confirm_long_revision_gap(self) -> None:
+        """Wait for Enter, if there is a terminal and no `--yes`."""
+        if self._is_attended:
+            await _wait_for_enter(_LONG_GAP_PROMPT)
+
     async def wait_for_confirmation(self) -> None:
         """Wait for Enter, unless the cutover was confirmed in advance."""
         self.close()
-        if not self._asks:
-            return
-        # An Enter from before must not switch.
-        termios.tcflush(sys.stdin.fileno(), termios.TCIFLUSH)
-        sys.stderr.write(_PROMPT)
-        sys.stderr.flush()
-        loop, typed = asyncio.get_running_loop(), asyncio.Event()
-        loop.add_reader(sys.stdin.fileno(), typed.set)
-        try:
-            await typed.wait()
-        finally:
-            loop.remove_reader(sys.stdin.fileno())
-        if not sys.stdin.readline():
-            raise Invalid("not confirmed: clients continue to use the source", field="yes")
+        if self._asks:
+            await _wait_for_enter(_PROMPT)
 
     def close(self) -> None:
         """Remove the progress bar."""
         self._bar.close()
         self._activity = ""
+
+
+async def _wait_for_enter(prompt: str) -> None:
+    # An Enter from before must not confirm.
+    termios.tcflush(sys.stdin.fileno(), termios.TCIFLUSH)
+    sys.stderr.write(prompt)
+    sys.stderr.flush()
+    loop, typed = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(sys.stdin.fileno(), typed.set)
+    try:
+        await typed.wait()
+    finally:
+        loop.remove_reader(sys.stdin.fileno())
+    if not sys.stdin.readline():
+        raise Invalid("not confirmed: clients continue to use the source", field="yes")
+
+
+def _warn_about_long_revision_gap(below: int) -> None:
+    from decube.migration.preflight import REVISION_GAP_LONG, describe_revision_gap
+
+    if below > REVISION_GAP_LONG:
+        report(
+            f"warning: the revision of the target {describe_revision_gap(below)}",
+            "to avoid that, start the target at the source's revision, or add --without-revision "
+            "and restart all clients after the switch: see docs/howto/migrate.md#a-high-revision",
+        )
 
 
 def _message_fields(details: dict[str, Any]) -> dict[str, str]:
