@@ -51,12 +51,36 @@ def test_a_deployment_is_run_scaled_changed_and_restored(cli: InnerCli) -> None:
     undone = printed(cli, "rollout", "undo", "deploy/web")
     assert undone == f"{web} rolled back to revision 1"
     assert printed(cli, "rollout", "pause", "deploy/web") == f"{web} paused"
-    ambiguous = cli("rollout", "undo", "deploy/web")
-    assert (ambiguous.returncode, "--to-revision" in ambiguous.stderr) == (2, True)
     assert printed(cli, "rollout", "undo", "deploy/web", "--to-revision=2").endswith("revision 2")
     deferred = cli("rollout", "restart", "deploy/web")
     assert (deferred.returncode, "rollout resume" in deferred.stderr) == (0, True)
     assert printed(cli, "rollout", "resume", "deploy/web") == f"{web} resumed"
+
+
+@pytest.mark.parametrize(("name", "changes", "revision"), [("kept", "", 1), ("changed", "3", 2)])
+def test_a_paused_deployment_returns_to_the_revision_before_its_template(
+    cli: InnerCli, name: str, changes: str, revision: int
+) -> None:
+    """It first skipped the running revision after a change, and then needed `--to-revision`."""
+
+    def apply(tag: str) -> None:
+        labels = {"app": name}
+        pod = {"containers": [{"name": "a", "image": f"example.org/web:{tag}"}]}
+        template = {"metadata": {"labels": labels}, "spec": pod}
+        spec = {"replicas": 0, "selector": {"matchLabels": labels}, "template": template}
+        obj = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}}
+        assert cli("apply", "-f", "-", typed=json.dumps({**obj, "spec": spec})).returncode == 0
+
+    for tag in "12":
+        apply(tag)
+        printed(cli, "rollout", "status", f"deploy/{name}")
+    printed(cli, "rollout", "pause", f"deploy/{name}")
+    for tag in changes:
+        apply(tag)
+    undone = cli("rollout", "undo", f"deploy/{name}", "-o", "json")
+    assert f"example.org/web:{revision}" in undone.stdout
+    assert f"template of revision {revision}" in undone.stderr
+    printed(cli, "delete", f"deploy/{name}")
 
 
 def test_a_node_is_drained_only_with_the_options_that_its_pods_need(cli: InnerCli) -> None:

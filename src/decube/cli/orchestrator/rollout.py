@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 
 app = App(name="rollout", help="Watch, restart and undo rollouts.")
 _TIMEOUT_S: Final = 600.0
+_HISTORY_HINT: Final = "`decube rollout history` shows the revisions"
 _KINDS: Final = ("Deployment", "DaemonSet", "StatefulSet")
 _JSON_PATCH: Final = "application/json-patch+json"
 _RESTARTED_AT: Final = "kubectl.kubernetes.io/restartedAt"
@@ -116,13 +117,16 @@ def undo(
 
     async def work(session: Session) -> None:
         async for kind, name, obj in _get_workloads(session, resources):
-            # A template that changed during the pause has no revision, so one would be skipped.
+            revisions = await read_revisions(session, obj)
             if obj["spec"].get("paused") and not to_revision:
-                raise Invalid(
-                    f"{kind.reference(name)} is paused, so its previous revision is ambiguous",
-                    hint="choose one with --to-revision, or run `decube rollout resume` first",
+                revision = _find_revision_before_template(revisions)
+                report(
+                    f"warning: {kind.reference(name)} is paused: it gets the template of revision "
+                    f"{revision.number}, but its pods are not replaced yet",
+                    "`decube rollout resume` replaces them; --to-revision chooses another revision",
                 )
-            revision = _find_revision(await read_revisions(session, obj), to_revision)
+            else:
+                revision = _find_revision(revisions, to_revision)
             patched = await _patch_workload(session, kind, name, revision.patch)
             _print_result(kind, patched, f"rolled back to revision {revision.number}", output)
 
@@ -283,6 +287,8 @@ class Revision(NamedTuple):
     cause: str
     images: str
     patch: "Object | list[Object]"
+    is_in_template: bool = False
+    """Whether it has the present template of its Deployment."""
 
 
 async def read_revisions(session: Session, obj: "Object") -> list[Revision]:
@@ -315,8 +321,18 @@ def _find_revision(revisions: list[Revision], number: int) -> Revision:
             return revision
     raise NotFound(
         f"there is no revision {number}" if number else "there is no previous revision",
-        hint="`decube rollout history` shows the revisions",
+        hint=_HISTORY_HINT,
     )
+
+
+def _find_revision_before_template(revisions: list[Revision]) -> Revision:
+    """Return the newest revision with another template than the present one. Raises `NotFound`.
+
+    A template that changed during a pause has no revision yet, so this is then the running one.
+    """
+    if others := [revision for revision in revisions if not revision.is_in_template]:
+        return others[-1]
+    raise NotFound("there is no previous revision", hint=_HISTORY_HINT)
 
 
 def _revision_from_replica_set(deployment: "Object", obj: "Object") -> Revision | None:
@@ -338,9 +354,8 @@ def _revision_from_replica_set(deployment: "Object", obj: "Object") -> Revision 
         {"op": "replace", "path": "/spec/template", "value": template},
         {"op": "add", "path": "/metadata/annotations", "value": restored},
     ]
-    return Revision(
-        int(number), annotations.get(_CHANGE_CAUSE, ""), _format_container_images(template), patch
-    )
+    cause, images = annotations.get(_CHANGE_CAUSE, ""), _format_container_images(template)
+    return Revision(int(number), cause, images, patch, template == deployment["spec"]["template"])
 
 
 def _revision_from_controller_revision(obj: "Object") -> Revision:
