@@ -51,7 +51,6 @@ def validate_settings(
         *_validate_durations(settings, given),
         *_validate_timeouts(settings),
         *_validate_networks(settings),
-        *_validate_signing_secret(settings),
     ]
     return [line + origin_of(line.partition(":")[0]) for line in errors] + list(
         _validate_store(settings, origin_of)
@@ -117,14 +116,6 @@ def _validate_networks(settings: Settings) -> Iterator[str]:
     pods, services = settings.orchestrator.pod_network, settings.orchestrator.service_network
     if pods and services and (conflict := describe_conflict(pods, services)):
         yield conflict
-
-
-def _validate_signing_secret(settings: Settings) -> Iterator[str]:
-    if settings.jobs.notifications.signing_secret == "whsec_":  # noqa: S105 - only the prefix
-        yield (
-            "jobs.notifications.signing_secret: there is no key after whsec_: append the output "
-            "of `openssl rand -base64 32`"
-        )
 
 
 def _validate_durations(settings: Settings, given: Collection[str]) -> Iterator[str]:

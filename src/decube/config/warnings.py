@@ -51,6 +51,7 @@ def collect_config_warnings(
         *_warn_unauthenticated_etcd(settings),
         *_warn_unreachable_advertised_host(settings),
         *_warn_padded_secrets(settings),
+        *_warn_empty_signing_key(settings),
         *_warn_missing_snapshot_directory(settings),
     ]
     if peers := unused_peers(settings):
@@ -167,6 +168,13 @@ def _warn_padded_secrets(settings: Settings) -> Iterator[ConfigWarning]:
         elif len(value) > 1 and value[0] == value[-1] and value[0] in "\"'":
             text = "the secret has quotation marks around it, which count as a part of it"
             yield ConfigWarning(text, {"setting": key.path})
+
+
+def _warn_empty_signing_key(settings: Settings) -> Iterator[ConfigWarning]:
+    if settings.jobs.notifications.signing_secret == "whsec_":  # noqa: S105 - only the prefix
+        text = "webhooks are not signed, because there is no key after whsec_"
+        hint = "append the output of `openssl rand -base64 32`"
+        yield ConfigWarning(text, {"setting": "jobs.notifications.signing_secret", "hint": hint})
 
 
 def _format_field(value: object) -> str:

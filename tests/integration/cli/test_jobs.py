@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from typing import TYPE_CHECKING
 
 import pytest
@@ -231,7 +232,7 @@ def test_several_runs_are_separate_yaml_documents(decube: InnerCli, metadata: Pa
         ("jobs list --address unix:~no-user/rest.sock", "", 7, "cannot reach unix:~no-user"),
         ("jobs list --address 127.0.0..1:1", "", 2, "is not an address"),
         ("jobs list --address 127.0.0.1:1/ü", "", 2, "is not an address"),
-        ("jobs config --cp-host 127.0.0.1:1 --time-out 100000", "", 2, "from 0 to 86400"),
+        ("jobs config --cp-host 127.0.0.1:1 --time-out=-1", "", 2, "from 0 to 86400"),
         ("access apply -f -", "kind: [Role]", 2, "kind has to be one of"),
         ("access apply -f -", "{kind: Role, metadata: {name: ''}}", 2, "name is required"),
     ],
@@ -283,6 +284,31 @@ def test_a_misspelled_state_is_rejected(decube: InnerCli) -> None:
     assert done.returncode == 2
     assert "use PENDING, ASSIGNED, RUNNING, SUCCEEDED" in done.stderr
     assert decube("jobs", "runs", "--state", "timed_out").returncode == 0
+
+
+def test_a_timeout_above_a_day_is_lowered(tmp_path: Path) -> None:
+    decube = InnerCli({"XDG_CONFIG_HOME": str(tmp_path)})
+    done = decube("jobs", "config", "--cp-host", "127.0.0.1:1", "--time-out", "100000")
+    assert (done.returncode, "lowered to a day" in done.stderr) == (0, True)
+    assert "SECS: 86400" in (tmp_path / "decube" / "octavius_client.yaml").read_text()
+
+
+def test_the_forms_of_an_earlier_release_work_with_warnings(
+    decube: InnerCli, tmp_path: Path
+) -> None:
+    job = "{name: old, command: [a], timeout_seconds: 0600, env_vars: {secrets: [{name: KEY}]}}"
+    (file := tmp_path / "token").write_text("horse\n")
+    for command, warning in (
+        ("create -f -", "0600 is read as 384"),
+        (f"secrets set old KEY --file {file}", "without the file's line break"),
+        (f"secrets set old KEY --file {file} --exact", ""),
+        ("schedule create old old --cron '*/90 * 1 1 *'", "has a step above 60"),
+        ("schedule remove old", ""),
+        ("delete old", ""),
+    ):
+        done = decube("jobs", *shlex.split(command), typed=job)
+        assert (done.returncode, bool(done.stderr)) == (0, bool(warning)), done.stderr
+        assert warning in done.stderr
 
 
 def test_the_client_file_of_octavius_selects_the_server(

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
+from decube.cli.terminal.errors import report
 from decube.cli.terminal.inputs import read_documents
 from decube.kit.errors import Invalid
 
@@ -52,9 +53,8 @@ def read_argument_file(file: Path | None) -> dict[str, str]:
     given = {str(parameter): value for parameter, value in document.items() if value or value.tag}
     for parameter, value in given.items():
         if value.is_null:
-            raise Invalid(
-                f'{name}: {parameter} is null (line {value.line}): write "{value}" in quotes if '
-                "you mean the text, or leave the parameter out",
-                field=parameter,
+            report(
+                f'warning: {name}:{value.line}: {parameter} gets the text "{value}"',
+                "write it in quotes if you mean that, or else leave the parameter out",
             )
     return {parameter: str(value) for parameter, value in given.items()}

@@ -97,9 +97,12 @@ def _read_settings(file: Path) -> dict[str, Any]:
 
 
 def parse_timeout(value: object, name: str = TIMEOUT) -> Duration:
-    """Parse a timeout in seconds. As in Octavius, 0 means the default."""
+    """Parse a timeout in seconds, and lower it to a day. As in Octavius, 0 means the default."""
     text = str(value or 0).strip()
-    if not text.isdecimal() or int(text) > _SECONDS_MAX:
+    if not text.isdecimal():
         message = f'{name} "{text}" is not a number of seconds from 0 to {_SECONDS_MAX}'
         raise Invalid(message, field=name)
+    if float(text) > _SECONDS_MAX:
+        report(f"warning: {name} {text} is lowered to a day, {_SECONDS_MAX} seconds")
+        return Duration.of_seconds(_SECONDS_MAX)
     return Duration.of_seconds(int(text)) if int(text) else TIMEOUT_DEFAULT

@@ -22,7 +22,9 @@ def config(
     token: Annotated[
         str, Parameter(help="Your token. `decube login` keeps it, too.", allow_empty=True)
     ] = "",
-    time_out: Annotated[int, Parameter(help="Seconds for a request; 0 is the default.")] = 0,
+    time_out: Annotated[
+        int, Parameter(help="Seconds for a request, at most a day; 0 is the default.")
+    ] = 0,
     yes: Yes = False,
     output: Output = "table",
 ) -> None:
@@ -35,7 +37,7 @@ def config(
 
         decube jobs config --cp-host decube.example:8080 --time-out 10
     """
-    parse_timeout(time_out, "--time-out")
+    time_out = min(time_out, int(parse_timeout(time_out, "--time-out").seconds))
     RestClient(cp_host, 1.0)  # raises an error for what is not an address
     file = user_config_file()
     if file.exists() and not yes:

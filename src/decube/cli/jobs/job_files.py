@@ -74,10 +74,8 @@ def parse_jobs(name: str, documents: Sequence[Any]) -> list[JobFromFile]:
 
     try:
         definitions = [
-            job for document in documents for job in _extract_jobs(resolve_scalars(document))
+            job for document in documents for job in _extract_jobs(resolve_scalars(document, name))
         ]
-    except Invalid as error:
-        raise Invalid(f"{name}: {error.message}", field="file") from error
     except ValueError as error:
         raise Invalid(f"{name} is neither YAML nor JSON: {error}", field="file") from error
     if not definitions or not all(isinstance(job, dict) for job in definitions):

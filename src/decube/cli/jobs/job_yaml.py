@@ -6,8 +6,8 @@ Import this module only to read a file: it imports the YAML library.
 import re
 from typing import Any, Final
 
+from decube.cli.terminal.errors import report
 from decube.kit.documents.yaml_reader import Scalar
-from decube.kit.errors import Invalid
 
 _STRING_FIELDS: Final = frozenset(
     {"name", "description", "image_name", "command", "labels", "requires", "resource_version"}
@@ -20,7 +20,7 @@ _STRING_FIELDS: Final = frozenset(
 _NUMBERS_BY_LABEL: Final = "max_running_by_label"
 _AMBIGUOUS_NUMBERS: Final = {
     # Up to 07, octal and decimal are the same.
-    re.compile(r"[+-]?0(?!0*[0-7]$)[0-9_]+"): (
+    re.compile(r"[+-]?0(?!0*[0-7]$)[0-7_]+"): (
         "begins with 0, which means octal in YAML: remove the 0"
     ),
     re.compile(r"[+-]?[0-9][0-9_]*(:[0-5]?[0-9])+(\.[0-9_]*)?"): (
@@ -31,33 +31,40 @@ _AMBIGUOUS_NUMBERS: Final = {
 
 def resolve_scalars(
     value: Any,  # noqa: ANN401 - what YAML holds
+    source: str,
     string_fields: frozenset[str] = _STRING_FIELDS,
     *,
     is_string: bool = False,
 ) -> Any:  # noqa: ANN401
     """Give the scalars of a document their YAML types, except in keys and string fields."""
     if isinstance(value, list):
-        return [resolve_scalars(element, string_fields, is_string=is_string) for element in value]
+        return [
+            resolve_scalars(element, source, string_fields, is_string=is_string)
+            for element in value
+        ]
     if isinstance(value, dict):
         return {
-            str(key): resolve_scalars(element, frozenset())
+            str(key): resolve_scalars(element, source, frozenset())
             if key == _NUMBERS_BY_LABEL
             else resolve_scalars(
-                element, string_fields, is_string=is_string or key in string_fields
+                element, source, string_fields, is_string=is_string or key in string_fields
             )
             for key, element in value.items()
         }
     if not isinstance(value, Scalar):
         return value
-    return str(value) if is_string else _resolve_scalar(value)
+    return str(value) if is_string else _resolve_scalar(value, source)
 
 
-def _resolve_scalar(value: Scalar) -> Any:  # noqa: ANN401 - what YAML holds
-    """Return a scalar with its YAML type. Raises `Invalid` if its number is not the obvious one."""
-    for pattern, problem in _AMBIGUOUS_NUMBERS.items():
-        if not value.tag and pattern.fullmatch(value):
-            raise Invalid(f"{value} (line {value.line}) {problem}, or use quotes for a text")
+def _resolve_scalar(value: Scalar, source: str) -> Any:  # noqa: ANN401 - what YAML holds
+    """Return a scalar with its YAML type, and warn if its number is not the obvious one."""
     try:
-        return value.resolved()
+        resolved = value.resolved()
     except ValueError as error:
         raise ValueError(f"{error} (line {value.line})") from error
+    for pattern, problem in _AMBIGUOUS_NUMBERS.items():
+        if not value.tag and not isinstance(resolved, str) and pattern.fullmatch(value):
+            report(
+                f"warning: {source}:{value.line}: {value} is read as {resolved}", f"it {problem}"
+            )
+    return resolved

@@ -12,8 +12,9 @@ from decube.cli.jobs.runs import RUN
 from decube.cli.options import Output, Server
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.resources import Object, RestResource, read_all_pages
+from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import OutputFormat, format_pairs, print_line, print_object
-from decube.cli.terminal.table import Columns, print_table
+from decube.cli.terminal.table import Columns, escape_controls, print_table
 from decube.client.rest import RestClient
 from decube.client.routes import SCHEDULES
 from decube.kit.durations import Duration
@@ -104,7 +105,10 @@ def create(
         "overlap": overlap,
         "catch_up_seconds": _parse_catch_up_seconds(catch_up),
     }
-    created = job_client(server).call("POST", SCHEDULE.route, body=body)["schedule"]
+    response = job_client(server).call("POST", SCHEDULE.route, body=body)
+    for warning in response.get("warnings", ()):
+        report(f"warning: {escape_controls(warning)}")
+    created = response["schedule"]
     SCHEDULE.print_done(created, "created", output)
     if output == "table":
         print_line(f"next: {', '.join(created['next'][:_NEXT_SHOWN])}")

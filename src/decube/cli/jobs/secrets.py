@@ -34,17 +34,20 @@ def set_secret(
         Parameter(
             name=["--file", "-f"],
             allow_leading_hyphen=True,
-            help="File with the value, which is stored byte for byte; UTF-16 is converted.",
+            help="File with the value; UTF-16 is converted.",
         ),
     ] = None,
+    exact: Annotated[
+        bool, Parameter(negative=(), help="Keep the line break of a single line, too.")
+    ] = False,
     server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """Set a secret that a job declares. Runs get it as an environment variable.
 
     The value is asked for without showing it, or read from --file or standard
-    input (also --file -). It is stored unchanged, except that a single line on
-    standard input or in UTF-16 loses its line break. Nothing can show it again.
+    input (also --file -). It is stored unchanged, except that a single line loses
+    its line break unless --exact is given. Nothing can show it again.
 
     For example:
 
@@ -53,7 +56,7 @@ def set_secret(
         decube jobs secrets set deploy SSH_KEY --file ~/.ssh/deploy
     """
     client, path = job_client(server), _secret_url_path(job, name)
-    value = _read_secret_value(None if str(file) == "-" else file, name)
+    value = _read_secret_value(None if str(file) == "-" else file, name, is_exact=exact)
     client.call("PUT", path, body={"value": value})
     if output in ("json", "yaml"):
         print_object({"job": JOB.parse(job), "name": name}, output)
@@ -121,7 +124,7 @@ def _secret_url_path(job: str, name: str) -> str:
     return f"{JOB.path(job)}/secrets/{quote(name, safe='')}"
 
 
-def _read_secret_value(file: Path | None, name: str) -> str:
+def _read_secret_value(file: Path | None, name: str, *, is_exact: bool) -> str:
     """Read a secret from a prompt, stdin or a file. Errors never contain its value."""
     if file is None and sys.stdin is not None and sys.stdin.isatty():
         return prompt_hidden(f"Value of {name}: ")
@@ -129,10 +132,10 @@ def _read_secret_value(file: Path | None, name: str) -> str:
         content = read_input() if file is None else file.read_bytes()
     except OSError as error:
         raise Invalid(f"cannot read {file}: {system_reason(error)}", field="file") from error
-    return secret_value_of(content, is_file=file is not None)
+    return secret_value_of(content, is_file=file is not None, is_exact=is_exact)
 
 
-def secret_value_of(content: bytes, *, is_file: bool) -> str:
+def secret_value_of(content: bytes, *, is_file: bool, is_exact: bool = False) -> str:
     """Return the secret in the bytes of a file or of standard input. Raises `Invalid`."""
     # No variable can hold the zero bytes of UTF-16, which PowerShell writes.
     is_utf_16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
@@ -142,13 +145,11 @@ def secret_value_of(content: bytes, *, is_file: bool) -> str:
         hint = "encode a binary file with `base64`, and decode it in the job"
         raise Invalid("the value is not UTF-8 text", field="value", hint=hint) from None
     line = text.removeprefix("\ufeff").removesuffix("\n").removesuffix("\r")
-    if "\n" in line:
+    if is_exact or "\n" in line:
         return text
-    if is_utf_16 or not is_file or not line:
-        return line
-    if line != text:
+    if is_file and line and line != text and not is_utf_16:
         report(
-            "warning: the value includes the file's line break or byte-order mark",
-            "`< FILE` instead of `--file FILE` stores the line alone",
+            "warning: the value is stored without the file's line break or byte-order mark",
+            "--exact keeps them; `< FILE` drops them without this warning",
         )
-    return text
+    return line

@@ -35,11 +35,11 @@ def signature_headers(
 ) -> Mapping[str, str]:
     """Return the headers of a Standard Webhook.
 
-    Retries have the same id. Without a secret there is no signature.
+    Retries have the same id. Without a key there is no signature, since anybody could forge it.
     """
     timestamp = str(int(now.timestamp()))
     headers = {"webhook-id": message_id, "webhook-timestamp": timestamp}
-    if secret:
+    if secret.removeprefix(SECRET_PREFIX):
         signatures = _standard_signatures([secret], message_id.encode(), timestamp.encode(), body)
         headers["webhook-signature"] = b" ".join(signatures).decode()
     return headers

@@ -42,7 +42,13 @@ def test_a_file_gives_the_same_values_as_the_command_line(tmp_path: Path) -> Non
     assert read_argument_file(file) == parse_arguments(words)
     file.write_text('{"scope": "", "count": 1.50}')
     assert read_argument_file(file) == {"scope": "", "count": "1.50"}
-    for text in ("scope: ~", '{"scope": null}'):
-        file.write_text(text)
-        with pytest.raises(Invalid, match=r"scope is null \(line 1\)"):
-            read_argument_file(file)
+
+
+@pytest.mark.parametrize(("text", "value"), [("scope: ~", "~"), ('{"scope": null}', "null")])
+def test_null_is_a_text_with_a_warning(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], text: str, value: str
+) -> None:
+    """It was rejected, which stopped pipelines with existing files."""
+    (file := tmp_path / "values.yaml").write_text(text)
+    assert read_argument_file(file) == {"scope": value}
+    assert f'values.yaml:1: scope gets the text "{value}"' in capsys.readouterr().err

@@ -82,18 +82,24 @@ def test_a_value_that_json_does_not_have_is_rejected(tmp_path: Path, text: str) 
 
 
 @pytest.mark.parametrize(
-    ("text", "cause"),
+    ("text", "fields", "cause"),
     [
-        ("timeout_seconds: 0600", "octal"),
-        ("retries: {exit_codes: [010]}", "octal"),
-        ("timeout_seconds: 1:30", "base 60"),
+        ("timeout_seconds: 0600", {"timeout_seconds": 384}, "octal"),
+        ("retries: {exit_codes: [010]}", {"retries": {"exit_codes": [8]}}, "octal"),
+        ("timeout_seconds: 1:30", {"timeout_seconds": 90}, "base 60"),
     ],
 )
-def test_a_number_that_yaml_reads_differently_is_rejected(
-    tmp_path: Path, text: str, cause: str
+def test_a_number_that_yaml_reads_differently_gets_a_warning(
+    tmp_path: Path,
+    capsys: pytest.CaptureFixture[str],
+    text: str,
+    fields: dict[str, object],
+    cause: str,
 ) -> None:
-    """0600 seconds were 384."""
+    """0600 seconds were 384 silently, and then rejected."""
     file = tmp_path / "job.yaml"
     file.write_text(f"name: a\ncommand: [chmod, 0600]\npriority: 05\n{text}\n")
-    with pytest.raises(Invalid, match=rf"job.yaml: .* \(line 4\) .*{cause}"):
-        read_jobs(file)
+    (read,) = read_jobs(file)
+    assert read.job == {"name": "a", "command": ["chmod", "0600"], "priority": 5, **fields}
+    warning, hint = capsys.readouterr().err.splitlines()
+    assert ("job.yaml:4: " in warning, cause in hint) == (True, True)

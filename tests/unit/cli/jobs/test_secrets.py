@@ -15,15 +15,19 @@ def test_several_lines_are_stored_byte_for_byte(text: str, *, is_file: bool) -> 
     assert secret_value_of(text.encode(), is_file=is_file) == text
 
 
-def test_a_single_line_keeps_its_line_break_only_in_a_file(
-    capsys: pytest.CaptureFixture[str],
-) -> None:
+def test_a_single_line_loses_its_line_break(capsys: pytest.CaptureFixture[str]) -> None:
+    """A job got the token of a file with its line break."""
     assert secret_value_of(b"horse\n", is_file=False) == "horse"
     assert not capsys.readouterr().err
-    assert secret_value_of(b"horse\n", is_file=True) == "horse\n"
+    assert secret_value_of(b"\xef\xbb\xbfhorse\r\n", is_file=True) == "horse"
     warning = capsys.readouterr().err
-    assert "includes the file's line break" in warning
+    assert "--exact" in warning
     assert "horse" not in warning
+
+
+@pytest.mark.parametrize("is_file", [True, False])
+def test_an_exact_value_keeps_its_line_break(*, is_file: bool) -> None:
+    assert secret_value_of(b"horse\n", is_file=is_file, is_exact=True) == "horse\n"
 
 
 def test_a_binary_file_is_rejected_with_a_hint() -> None:

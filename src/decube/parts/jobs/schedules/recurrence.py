@@ -46,18 +46,15 @@ def parse_cron(cron: str, zone: str) -> CronSchedule:
     return CronSchedule(_normalize_cron(cron), time_zone)
 
 
-def validate_cron_steps(cron: str) -> None:
-    """Raise `Invalid` if a valid cron expression has a step beyond its field, such as `*/90`.
-
-    `parse_cron` accepts these, because stored schedules can have them.
-    """
-    for name, field, (size, period) in zip(_FIELDS, cron.split(), _PERIODS, strict=False):
-        if any(int(step) > size for step in _STEP.findall(field)):
-            raise _invalid_cron_error(
-                f"the {name} {quoted(field)} has a step above {size}, so it would match once in "
-                f"every {period}: steps start again with each {period}. List the times instead, "
-                "in several schedules if necessary"
-            )
+def cron_step_warnings(cron: str) -> tuple[str, ...]:
+    """Return a warning for each field of a valid expression with a step beyond it, like `*/90`."""
+    return tuple(
+        f"the {name} {quoted(field)} has a step above {size}, so it matches once in every "
+        f"{period}: steps start again with each {period}. List the times instead, in several "
+        "schedules if necessary"
+        for name, field, (size, period) in zip(_FIELDS, cron.split(), _PERIODS, strict=False)
+        if any(int(step) > size for step in _STEP.findall(field))
+    )
 
 
 def parse_date(text: str, zone: str) -> datetime:

@@ -6,6 +6,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
 import msgspec
+import structlog
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
@@ -15,7 +16,7 @@ from decube.model.metadata import ObjectMeta, ResourceVersion
 from decube.model.names import Name, validate_name
 from decube.model.timestamps import rfc3339
 from decube.objects.pagination import ListQuery
-from decube.parts.jobs.schedules.recurrence import parse_date, parse_zone, validate_cron_steps
+from decube.parts.jobs.schedules.recurrence import cron_step_warnings, parse_date, parse_zone
 from decube.parts.jobs.schedules.types import (
     SCHEDULES,
     Overlap,
@@ -38,6 +39,7 @@ if TYPE_CHECKING:
 
 _WARNINGS_MAX: Final = 20
 _SCHEDULES_PER_YIELD: Final = 10
+_log = structlog.get_logger("decube.jobs")
 
 
 class ScheduleChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -194,7 +196,8 @@ class ScheduleService:
         given, kept = change.arguments, spec.arguments
         SCHEDULES.check(Schedule(schedule.metadata, spec))
         if spec.cron != schedule.spec.cron:
-            validate_cron_steps(spec.cron)
+            for warning in cron_step_warnings(spec.cron):  # Proctor's responses have no warnings
+                _log.warning(warning, schedule=schedule.metadata.name)
         if spec.at and datetime.fromisoformat(spec.at) <= self._clock.now():
             raise Invalid(f"at {spec.at} is in the past", field="at")
         if given is not UNSET:

@@ -9,7 +9,8 @@ from tests.support.network.smtp import mail_server
 from tests.unit.parts.jobs.notifications.receiver import ACCEPTED, receiver
 from tests.unit.parts.jobs.notifications.runs import ended_run
 
-from decube.config.load import ConfigError, load
+from decube.config.load import load
+from decube.config.warnings import collect_config_warnings
 from decube.kit.errors import Invalid
 from decube.parts.jobs.notifications.delivery import delivery_of
 from decube.parts.jobs.types import Notification
@@ -63,7 +64,15 @@ async def test_without_a_mail_server_a_mail_is_rejected_with_the_name_of_the_set
         await delivery.send(ended_run(), MAIL, "1.0", NOW)
 
 
-def test_a_signing_secret_without_a_key_is_rejected() -> None:
-    """`whsec_$UNSET` signed with an empty key, which anybody has."""
-    with pytest.raises(ConfigError, match="signing_secret: there is no key after whsec_"):
-        load(flags=[("jobs.notifications.signing_secret", "whsec_", "--set")])
+async def test_a_signing_secret_without_a_key_signs_nothing() -> None:
+    """`whsec_$UNSET` signed with an empty key, which anybody has. Then it stopped the server."""
+    flags = {"allowed_networks": "127.0.0.0/8", "signing_secret": "whsec_"}
+    loaded = load(
+        flags=[(f"jobs.notifications.{key}", text, "--set") for key, text in flags.items()]
+    )
+    assert any("no key after whsec_" in warning.text for warning in collect_config_warnings(loaded))
+    delivery = delivery_of(loaded.settings.jobs.notifications, secret_of)
+    async with receiver(ACCEPTED) as (url, requests):
+        await delivery.send(ended_run(), Notification("webhook", to=url), "1.0", NOW)
+    assert b"webhook-id" in requests[0]
+    assert b"webhook-signature" not in requests[0]

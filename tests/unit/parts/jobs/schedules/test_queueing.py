@@ -283,16 +283,9 @@ async def test_the_times_of_an_outage_are_one_failed_run(product: Product) -> No
     assert "missed 4 times from 2026-01-01T13:00:00Z on: no server started it" in reason
 
 
-async def test_a_stored_schedule_with_a_step_beyond_its_field_keeps_running(
-    product: Product,
-) -> None:
-    change = ScheduleChange(job="backup", cron="*/90 * * * *")
-    with pytest.raises(Invalid, match="has a step above 60"):
-        await product.schedules.create("hourly", change, ADA)
-    await product.schedules.create("hourly", replace(change, cron="@hourly"), ADA)
-    await product.scene.objects.update(
-        "", "hourly", lambda stored: replace(stored, spec=change.applied_to(stored.spec))
-    )
+async def test_a_schedule_with_a_step_beyond_its_field_runs(product: Product) -> None:
+    """It was rejected, so a pipeline that created it again failed."""
+    await product.schedules.create("hourly", ScheduleChange(job="backup", cron="*/90 * * * *"), ADA)
     await product.schedules.update("hourly", ScheduleChange(overlap="queue"), ADA)
     assert (await launch_after(product)).last_run
 

@@ -14,10 +14,10 @@ from tests.support.effort import EFFORT
 from decube.kit.cron import MACROS
 from decube.kit.errors import Invalid
 from decube.parts.jobs.schedules.recurrence import (
+    cron_step_warnings,
     parse_cron,
     parse_date,
     parse_zone,
-    validate_cron_steps,
 )
 
 if TYPE_CHECKING:
@@ -227,8 +227,8 @@ def test_ranges_of_weekdays_and_months_wrap_around(cron: str, same: str) -> None
 
 
 @pytest.mark.parametrize("cron", ["*/90 * * * *", "0 */36 * * *", "0 0 1,*/45 * *", "0 0 * * */14"])
-def test_a_step_beyond_its_field_is_rejected(cron: str) -> None:
-    """`*/90` ran every hour."""
-    with pytest.raises(Invalid, match="has a step above"):
-        validate_cron_steps(cron)
-    validate_cron_steps("*/60 */24 * */12 */7")
+def test_a_step_beyond_its_field_gets_a_warning(cron: str) -> None:
+    """`*/90` ran every hour, silently."""
+    (warning,) = cron_step_warnings(cron)
+    assert "has a step above" in warning
+    assert not cron_step_warnings("*/60 */24 * */12 */7")

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import msgspec
 
 from decube.kit.errors import Invalid
+from decube.parts.jobs.schedules.recurrence import cron_step_warnings
 from decube.parts.jobs.schedules.service import ScheduleChange, ScheduleService
 from decube.parts.jobs.schedules.types import Overlap, Schedule
 from decube.serving.rest.access import set_object, user_of
@@ -80,10 +81,11 @@ class ScheduleView(msgspec.Struct, frozen=True, kw_only=True):
     resource_version: str
 
 
-class ScheduleFound(msgspec.Struct, frozen=True):
-    """The response with one schedule."""
+class ScheduleFound(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The response with one schedule, and any `warnings` about its cron expression."""
 
     schedule: ScheduleView
+    warnings: tuple[str, ...] = ()
 
 
 class ScheduleList(msgspec.Struct, frozen=True):
@@ -250,4 +252,6 @@ class ScheduleRoutes:
 
     def _to_response(self, schedule: Schedule) -> ScheduleFound:
         upcoming = format_times(self._schedules.next_times(schedule, NEXT_TIMES))
-        return ScheduleFound(schedule_view_of(schedule, upcoming))
+        return ScheduleFound(
+            schedule_view_of(schedule, upcoming), cron_step_warnings(schedule.spec.cron)
+        )
