@@ -110,6 +110,11 @@ class Keyring:
         """All keys that this server can decrypt with."""
         return self.stored.merged(self._file_keys).merged(self._snapshot_keys)
 
+    @property
+    def file_keys(self) -> Keys:
+        """The keys in this server's key files, which releases without a keyring used."""
+        return self._file_keys
+
     def identity(self) -> str:
         """Return the secret from which the orchestrator derives its CA; fixed per process.
 

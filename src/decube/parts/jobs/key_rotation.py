@@ -41,6 +41,7 @@ class KeyRotation:
     async def run(self) -> int:
         """Re-encrypt, and return the number of changed objects. Raises `KeyMissing`."""
         await self._secrets.refresh_keys()
+        await self._secrets.restore_line_breaks()  # which needs their old key and revision
         # Finished runs come last, so a run that finishes in the meantime is not missed.
         return (
             await self._reencrypt_all(JOB_SECRETS, self._reencrypt_secrets)

@@ -274,7 +274,7 @@ class JobsPart(Part):
         """Periodically free the slots of deleted runs, delete what has expired, and index runs."""
         retention = timedelta(seconds=self._needs.settings.jobs.history.seconds)
         is_leader, history = self._is_leader, self.services.history
-        indexer = RunIndexer(self._storage, is_leader)
+        indexer, has_repaired_secrets = RunIndexer(self._storage, is_leader), False
         while True:
             await self._clock.sleep(_GARBAGE_COLLECTION_INTERVAL_S)
             self.services.dispatcher.forget()
@@ -285,3 +285,6 @@ class JobsPart(Part):
                 await history.remove(self._clock.now() - retention, is_leader)
             if is_leader():
                 await indexer.maintain()
+            if is_leader() and not has_repaired_secrets:
+                has_repaired_secrets = True  # after a failure, each use of a secret repairs it
+                await self.services.secrets.restore_line_breaks()

@@ -6,21 +6,31 @@ the cluster's keyring, and bound to its job and name.
 
 from __future__ import annotations
 
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from decube.keyring.keys import SecretMissing
+from decube.keyring.row import read_keyring_row
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.crypto.encryption import UnknownSecret, secret_id
-from decube.kit.errors import AlreadyExists, Invalid, NotFound, Unavailable
+from decube.kit.errors import (
+    AlreadyExists,
+    Conflict,
+    Corrupt,
+    DecubeError,
+    Invalid,
+    NotFound,
+    Unavailable,
+)
 from decube.kit.ids import Ids, RandomIds
 from decube.model.metadata import ObjectMeta, Resource
 from decube.model.names import Name, Namespace, quoted
 from decube.objects.kind import Kind
 from decube.objects.objects import Objects
 from decube.parts.jobs.definitions.arguments import VALUE_BYTES_MAX
+from decube.parts.jobs.definitions.pem_line_breaks import EXACT_ANNOTATION, with_last_line_break
 from decube.parts.jobs.definitions.validation import validate_job_name
 
 if TYPE_CHECKING:
@@ -80,6 +90,7 @@ class SecretService:
         clock: Clock = _CLOCK,
         ids: Ids = _IDS,
     ) -> None:
+        self._store = store
         self._keys = keys
         self.refresh_keys = keys.refresh
         self._objects = Objects(store, JOB_SECRETS, unreadable, clock=clock, ids=ids)
@@ -99,11 +110,19 @@ class SecretService:
 
     async def of_job(self, name: str) -> dict[str, str]:
         """Return the decrypted secrets of a job. Raises `KeyMissing` and `Corrupt`."""
-        values = await self._read_ciphertexts(name)
-        return {
-            secret: self._keys.decrypt(ciphertext, _JOB_PURPOSE, _secret_id(name, secret)).decode()
-            for secret, ciphertext in values.items()
-        }
+        if (secrets := await self._find(name)) is None:
+            return {}
+        values = {secret: self._decrypt(secrets, secret) for secret in secrets.spec.values}
+        if repaired := await self._find_repairs(secrets):
+            with suppress(DecubeError):  # a full store must not stop the run
+                await self._store_repairs(secrets, repaired)
+        return values | repaired
+
+    async def restore_line_breaks(self) -> None:
+        """Give the PEM secrets of an earlier release their last line break, once."""
+        async for page in self._objects.pages():
+            for secrets in page:
+                await self._repair(secrets)
 
     async def names(self, job: str) -> tuple[str, ...]:
         """Return the names of a job's secrets that have a value."""
@@ -126,7 +145,8 @@ class SecretService:
             )
         await self._keys.ensure_stored()
         ciphertext = self._keys.encrypt(value.encode(), _JOB_PURPOSE, _secret_id(name, secret))
-        created = JobSecrets(ObjectMeta(name=Name(name)), JobSecretsSpec({secret: ciphertext}))
+        metadata = ObjectMeta(name=Name(name), annotations={EXACT_ANNOTATION: "true"})
+        created = JobSecrets(metadata, JobSecretsSpec({secret: ciphertext}))
         try:
             await self._objects.create(created)
         except AlreadyExists:
@@ -168,17 +188,63 @@ class SecretService:
         )
 
     async def _update(self, job: str, change: Callable[[dict[str, str]], dict[str, str]]) -> None:
-        def changed(secrets: JobSecrets) -> JobSecrets:
-            spec = JobSecretsSpec(change(secrets.spec.values))
-            return msgspec.structs.replace(secrets, spec=spec)
+        if (current := await self._find(job)) is not None:
+            await self._repair(current)  # a write would hide the age of its other values
+        await self._objects.update(
+            _NO_NAMESPACE, job, lambda secrets: _with_values(secrets, change(secrets.spec.values))
+        )
 
-        await self._objects.update(_NO_NAMESPACE, job, changed)
+    async def _repair(self, secrets: JobSecrets) -> None:
+        if repaired := await self._find_repairs(secrets):
+            await self._store_repairs(secrets, repaired)
+
+    async def _find_repairs(self, secrets: JobSecrets) -> dict[str, str]:
+        """Return the values that have lost their last line break, with it."""
+        if EXACT_ANNOTATION in secrets.metadata.annotations:
+            return {}
+        repaired = {}
+        for secret, ciphertext in secrets.spec.values.items():
+            with suppress(KeyMissing, Corrupt):  # it can still be removed or replaced
+                value = self._decrypt(secrets, secret)
+                whole = with_last_line_break(value)
+                if whole != value and self._keys.is_of_key_file(ciphertext):
+                    repaired[secret] = whole
+        # The releases that store exact values create the keyring before their first value.
+        keyring = await read_keyring_row(self._store) if repaired else None
+        is_exact = keyring and keyring.create_revision <= secrets.metadata.resource_version
+        return {} if is_exact else repaired
+
+    async def _store_repairs(self, secrets: JobSecrets, repaired: Mapping[str, str]) -> None:
+        job, version = secrets.metadata.name, secrets.metadata.resource_version
+        await self._keys.ensure_stored()
+        values = secrets.spec.values | {
+            secret: self._keys.encrypt(value.encode(), _JOB_PURPOSE, _secret_id(job, secret))
+            for secret, value in repaired.items()
+        }
+        with suppress(Conflict, NotFound):  # another request was faster
+            await self._objects.update(
+                _NO_NAMESPACE, job, lambda current: _with_values(current, values), expected=version
+            )
+
+    def _decrypt(self, secrets: JobSecrets, secret: str) -> str:
+        owner = _secret_id(secrets.metadata.name, secret)
+        return self._keys.decrypt(secrets.spec.values[secret], _JOB_PURPOSE, owner).decode()
 
     async def _read_ciphertexts(self, job: str) -> dict[str, str]:
+        secrets = await self._find(job)
+        return {} if secrets is None else secrets.spec.values
+
+    async def _find(self, job: str) -> JobSecrets | None:
         try:
-            return (await self._objects.get(_NO_NAMESPACE, job)).spec.values
+            return await self._objects.get(_NO_NAMESPACE, job)
         except NotFound:
-            return {}
+            return None
+
+
+def _with_values(secrets: JobSecrets, values: dict[str, str]) -> JobSecrets:
+    annotations = {**secrets.metadata.annotations, EXACT_ANNOTATION: "true"}
+    metadata = msgspec.structs.replace(secrets.metadata, annotations=annotations)
+    return msgspec.structs.replace(secrets, metadata=metadata, spec=JobSecretsSpec(values))
 
 
 def _secret_id(job: str, secret: str) -> str:
@@ -223,6 +289,10 @@ class SecretCipher:
                 hint="give it the cluster secret of the other servers, or add the key as a line "
                 f"to {self._keyring.sources.jobs_file}",
             ) from error
+
+    def is_of_key_file(self, ciphertext: str) -> bool:
+        """Return whether a ciphertext was encrypted with a key in `jobs.key`."""
+        return secret_id(ciphertext) in self._keyring.file_keys.ids()
 
     def is_current(self, ciphertext: str) -> bool:
         """Return whether a ciphertext was encrypted with the current key."""
