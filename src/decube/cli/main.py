@@ -130,12 +130,27 @@ def _dispatch_command(arguments: Sequence[str]) -> int:  # noqa: PLR0911 - one f
         return run_stand_in(arguments[1:])
     if arguments and arguments[0] == "__complete":
         from decube.cli.completion_candidates import print_candidates
+        from decube.cli.completion_refresh import refresh_completion_scripts
 
+        refresh_completion_scripts()
         return print_candidates(arguments[1:])
     gc.set_threshold(_GC_THRESHOLD)
+    _refresh_completion_scripts(arguments)
     from decube.cli.commands import run_command
 
     return run_command(arguments)
+
+
+def _refresh_completion_scripts(arguments: Sequence[str]) -> None:
+    """Replace outdated scripts at an upgrade, and for users at a terminal."""
+    is_attended = sys.stderr is not None and sys.stderr.isatty()
+    if "--dry-run" in arguments or not (is_attended or "upgrade" in arguments[:1]):
+        return
+    from decube.cli.completion_refresh import refresh_completion_scripts
+    from decube.cli.terminal.errors import report
+
+    for file in refresh_completion_scripts():
+        report(f"replaced the outdated completion script {file}: new shells use it")
 
 
 def _import_msgspec() -> None:
