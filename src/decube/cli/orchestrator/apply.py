@@ -10,6 +10,7 @@ from urllib.parse import urlencode
 
 from decube.cli.options import Output
 from decube.cli.orchestrator.job_definitions import bind_jobs, definition_of
+from decube.cli.orchestrator.manifest_scalars import settle_scalars
 from decube.cli.orchestrator.manifests import (
     Files,
     Manifest,
@@ -79,6 +80,7 @@ def apply(
     async def work(session: Session) -> None:
         kinds = await session.kinds()
         manifests = resolve_manifests(kinds, objects, cluster.namespace, session.namespace)
+        manifests = await settle_scalars(session.api, manifests)
         send = dry_run_concurrently if dry_run else _apply_in_order
         async for manifest, call in send(session.api, manifests, force=force_conflicts):
             try:

@@ -12,6 +12,7 @@ from decube.cli.orchestrator.apply import (
     versions_with_warning,
 )
 from decube.cli.orchestrator.job_definitions import bind_jobs, definition_of
+from decube.cli.orchestrator.manifest_scalars import settle_scalars
 from decube.cli.orchestrator.manifests import Files, Recursive, read_definitions, resolve_manifests
 from decube.cli.orchestrator.options import Cluster, Session
 from decube.cli.parsing.declarations import App
@@ -52,6 +53,7 @@ def diff(
     async def work(session: Session) -> None:
         kinds = await session.kinds()
         manifests = resolve_manifests(kinds, objects, cluster.namespace, session.namespace)
+        manifests = await settle_scalars(session.api, manifests)
         async for manifest, call in dry_run_concurrently(session.api, manifests, force=True):
             try:
                 versions = versions_with_warning(manifest, call.result())

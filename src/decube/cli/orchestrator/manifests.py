@@ -139,7 +139,7 @@ def resolve_manifests(
                 f'{source}: the namespace "{namespace}" does not match --namespace "{explicit}"',
                 hint="change the file, or leave --namespace out",
             )
-        namespace = (namespace or explicit or default) if kind.is_namespaced else ""
+        namespace = str(namespace or explicit or default) if kind.is_namespaced else ""
         manifests.append(Manifest(kind, namespace, obj, source, crd, namespace in namespaces))
         if kind.name == "Namespace":
             namespaces.add(manifests[-1].name)

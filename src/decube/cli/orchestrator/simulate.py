@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 from decube.cli.options import Output, Server
 from decube.cli.orchestrator.apply import apply_manifest
 from decube.cli.orchestrator.connection import find_client_config
+from decube.cli.orchestrator.manifest_scalars import settle_scalars
 from decube.cli.orchestrator.manifests import Files, Recursive, read_objects, resolve_manifests
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.output import log_to_stderr, print_line, print_object
@@ -237,6 +238,7 @@ async def _run_simulation(
     api = KubernetesClient(load_client_config(kubeconfig))
     await wait_for_default_service_account(api)
     manifests = resolve_manifests(await discover_resources(api), objects, "", "default")
+    manifests = await settle_scalars(api, manifests)
 
     async def create() -> None:
         for namespace in dict.fromkeys(

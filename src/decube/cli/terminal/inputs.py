@@ -4,6 +4,7 @@ A manager of etcd clusters imports this module, so it must not import the comman
 """
 
 import sys
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -66,11 +67,11 @@ class InputFile(NamedTuple):
             raise Invalid(f"{self.name} is neither YAML nor JSON: {error}", field="file") from error
 
     def manifests(self) -> list[Any]:
-        """Return the documents as kubectl reads them, but warn about duplicate keys."""
-        from decube.kit.documents.manifests import KUBECTL
+        """Return the documents as kubectl reads them, with ambiguous scalars left to settle."""
+        from decube.kit.documents.ambiguous_scalars import DEFERRED
 
         repeated: list[DuplicateKey] = []
-        documents = self.documents(KUBECTL, repeated=repeated)
+        documents = self.documents(DEFERRED, repeated=repeated)
         for key in repeated:
             location = f"{self.name}:{key.line}"
             report(f'warning: {location}: the key "{key.name}" is there twice; the last counts')
@@ -84,6 +85,20 @@ def read_documents(file: Path, dialect: "ScalarDialect | None" = None) -> tuple[
 
 
 def read_manifests(file: Path) -> tuple[str, list[Any]]:
-    """Return a file's name for messages, and its Kubernetes manifests. Raises `Invalid`."""
+    """Return a file's name for messages, and its roles and bindings. Raises `Invalid`."""
+    from decube.kit.documents.ambiguous_scalars import ALL_STRINGS, ScalarSettler
+
     source = InputFile.read(file)
-    return source.name, source.manifests()
+    settler = ScalarSettler({}, quoting_warner(source.name))
+    return source.name, [settler.settle(document, ALL_STRINGS) for document in source.manifests()]
+
+
+def quoting_warner(source: str) -> Callable[[int, str], None]:
+    """Return a function that warns about an ambiguous scalar in a line of a file."""
+
+    def warn(line: int, message: str) -> None:
+        from decube.cli.terminal.table import escape_controls
+
+        report(f"warning: {source}, line {line}: {escape_controls(message)}; quotes make it text")
+
+    return warn
