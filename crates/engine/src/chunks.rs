@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::record::{IndexRecord, Record, message_bytes};
 use crate::state::{Span, State};
 use crate::store::Core;
-use crate::types::{KeyRange, Revision};
+use crate::types::{HiddenKeys, KeyRange, Revision};
 
 /// Keys read before the writer may take the lock.
 const SLICE_KEYS: usize = 2_048;
@@ -20,6 +20,7 @@ const SLICE_KEYS: usize = 2_048;
 pub struct RangeChunks {
     core: Arc<Core>,
     range: KeyRange,
+    hidden: HiddenKeys,
     revision: Revision,
     store_revision: Revision,
     /// Generation of the state that is read.
@@ -54,8 +55,15 @@ impl RangeChunks {
             generation: state.generation,
             resume: Some(range.key.as_ref().into()),
             range,
+            hidden: HiddenKeys::default(),
             core: Arc::clone(core),
         })
+    }
+
+    /// Leaves out keys of an interval, like [`crate::RangeRequest::hidden`].
+    #[must_use]
+    pub fn without(self, hidden: HiddenKeys) -> Self {
+        Self { hidden, ..self }
     }
 
     /// The store's revision when the read began. The revision that is read may be older.
@@ -112,7 +120,8 @@ impl RangeChunks {
                     None
                 }
                 Span::Interval(_, end) => {
-                    let mut entries = state.index.range(&from, end);
+                    let parts = self.hidden.visible_parts(&from, end);
+                    let mut entries = parts.flat_map(|(from, end)| state.index.range(from, end));
                     let rejected = entries.by_ref().take(SLICE_KEYS).find(|entry| {
                         entry.at(self.revision).is_some_and(|kept| !take(&state, kept))
                     });

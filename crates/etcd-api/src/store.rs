@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use decube_engine::{AuthCaller, Command, CommandKind, Engine, Mailbox, Outcome, Revision};
+use decube_engine::{
+    AuthCaller, Command, CommandKind, Engine, HiddenKeys, Mailbox, Outcome, Revision,
+};
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -28,6 +30,7 @@ pub(crate) struct ResponseHeaderIds {
 }
 
 /// The engine with this worker's inbox, counters and limits.
+#[derive(Clone)]
 pub(crate) struct Store {
     pub(crate) engine: Engine,
     pub(crate) options: Arc<ServeOptions>,
@@ -36,6 +39,8 @@ pub(crate) struct Store {
     pub(crate) users: Arc<Users>,
     /// The user whose permissions are checked; `None`: no checks.
     pub(crate) user: Option<Arc<AuthCaller>>,
+    /// The keys that ranges leave out.
+    pub(crate) hidden: HiddenKeys,
     pub(crate) members: Arc<Members>,
     inbox: Arc<Inbox>,
     mailbox: Arc<dyn Mailbox>,
@@ -56,22 +61,18 @@ impl Store {
             options.receive_buffer_bytes_max,
             options.receive_timeout,
         ));
-        Self { engine, options, limits, counters, members, users, user: None, inbox, mailbox }
+        let (user, hidden) = (None, HiddenKeys::default());
+        Self { engine, options, limits, counters, users, user, hidden, members, inbox, mailbox }
     }
 
     /// The same store for a call of this user.
     pub(crate) fn with_user(&self, user: Arc<AuthCaller>) -> Self {
-        Self {
-            engine: self.engine.clone(),
-            options: Arc::clone(&self.options),
-            limits: Arc::clone(&self.limits),
-            counters: Arc::clone(&self.counters),
-            members: Arc::clone(&self.members),
-            users: Arc::clone(&self.users),
-            user: Some(user),
-            inbox: Arc::clone(&self.inbox),
-            mailbox: Arc::clone(&self.mailbox),
-        }
+        Self { user: Some(user), ..self.clone() }
+    }
+
+    /// The same store for a call whose ranges leave out these keys.
+    pub(crate) fn without(&self, hidden: HiddenKeys) -> Self {
+        Self { hidden, ..self.clone() }
     }
 
     /// Executes a command and waits until it is durable.
@@ -89,7 +90,7 @@ impl Store {
 
     /// Submits a transaction of this server, without checks, and does not wait for its response.
     pub(crate) fn submit_txn(&self, request: pb::TxnRequest) {
-        let command = Command::Txn(convert::transaction(request).request);
+        let command = Command::Txn(convert::transaction(request, self.hidden).request);
         let submit = |ticket| self.engine.submit_for(None, command, &self.mailbox, ticket);
         if let Err(error) = self.inbox.submit(submit) {
             tracing::debug!(%error, "cannot delete the key of a client that does not wait");

@@ -144,6 +144,7 @@ impl Draft {
             return self.snapshot.range_at(request, latest, current).await;
         }
         let mut records = self.live_in(span).await?;
+        records.retain(|record| !request.hidden.contains(record.key()));
         let count = records.len();
         // Only these are sorted, if the request has a target without an order.
         records.truncate(records_needed(request));

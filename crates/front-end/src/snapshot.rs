@@ -125,17 +125,28 @@ impl Snapshot {
         revision: Revision,
         current: Revision,
     ) -> Result<RangeResult, Error> {
-        let needed = records_needed(request);
-        let (records, is_complete) = if revision == self.head.revision {
-            self.latest_between(from, end, needed).await?
-        } else {
-            self.versions_between(from, end, revision, needed).await?
-        };
-        let count =
-            if is_complete { records.len() } else { self.count(from, end, revision).await? };
+        let (mut records, mut count) = (Vec::new(), 0);
+        // The end of the first part that has unread keys, and the count up to there.
+        let mut unfinished = None;
+        let parts: Vec<_> = request.hidden.visible_parts(from, end).collect();
+        for (from, end) in parts {
+            let needed = records_needed(request).saturating_sub(records.len());
+            let (mut found, is_complete) = if revision == self.head.revision {
+                self.latest_between(from, end, needed).await?
+            } else {
+                self.versions_between(from, end, revision, needed).await?
+            };
+            count +=
+                if is_complete { found.len() } else { self.count(from, end, revision).await? };
+            if !is_complete {
+                unfinished.get_or_insert((from, end, count));
+            }
+            records.append(&mut found);
+        }
         let result = select(request, records, count, current);
         if let Some(last) = result.records.last()
-            && !is_complete
+            && let Some((from, end, count)) = unfinished
+            && from <= last.key()
             && request.sort_target == SortTarget::Key
         {
             self.expect_next_page(last, end, revision, count.saturating_sub(result.records.len()));

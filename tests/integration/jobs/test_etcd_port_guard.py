@@ -72,7 +72,7 @@ async def test_the_port_is_guarded_from_the_first_job_to_the_last(node: NodeProc
     decube = owner_of(node)
     async with remote(node.etcd_address) as stranger:
         assert (await stranger.range(EVERYTHING)).kvs == ()
-        async with stranger.watch(WatchRequest(range=EVERYTHING.range)) as batches:
+        async with stranger.watch(WatchRequest(range=KeyRange(JOB))) as batches:
             publish(node, decube)
             with pytest.raises(Denied, match=GUARDED):
                 await anext(batches)
@@ -122,11 +122,7 @@ async def test_runs_of_the_released_version_are_guarded_when_the_port_opens(
         await store.close()
         node.start()
         async with remote(node.etcd_address) as stranger:
-            if is_insecure:
-                assert (await stranger.range(EVERYTHING)).kvs
-                return
-            with pytest.raises(Denied, match=GUARDED):
-                await stranger.range(EVERYTHING)
+            assert bool((await stranger.range(EVERYTHING)).kvs) == is_insecure
 
 
 async def test_a_standby_guards_its_port_and_still_reaches_the_jobs(tmp_path: Path) -> None:
@@ -141,6 +137,8 @@ async def test_a_standby_guards_its_port_and_still_reaches_the_jobs(tmp_path: Pa
             for is_local in (True, False):
                 with pytest.raises(Denied, match=GUARDED):
                     await stranger.range(RangeRequest(range=KeyRange(JOB), serializable=is_local))
+                everything = RangeRequest(range=EVERYTHING.range, serializable=is_local)
+                assert (await stranger.range(everything)).count == 0
             with pytest.raises(Denied, match=GUARDED):
                 await stranger.txn(Txn(success=(Delete(KeyRange(JOB)),)))
 

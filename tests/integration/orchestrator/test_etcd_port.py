@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.cli import Cli
+from tests.support.etcd.users import etcdctl
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.store.backends import remote
 
@@ -13,7 +14,7 @@ from decube.kit.errors import Denied
 from decube.store.types import KeyRange, Put, RangeRequest, Txn, WatchRequest
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterator
+    from collections.abc import AsyncIterator, Callable, Iterator
 
     from decube.store.protocol import Store
 
@@ -30,7 +31,6 @@ def kv(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cli]:
     "command",
     [
         ("get", "/decube/kubernetes/", "--prefix"),
-        ("get", "", "--prefix"),
         ("put", "/decube/kubernetes/core/nodes/a", "{}"),
         ("put", "/decube/pods/default/a", "{}"),
         ("del", "/decube/pods/", "--prefix"),
@@ -42,6 +42,37 @@ def test_objects_need_an_administrator(kv: Cli, command: tuple[str, ...]) -> Non
     rejected = kv("kv", *command)
     assert rejected.returncode != 0
     assert "objects of the Kubernetes API" in rejected.stderr
+
+
+def test_a_list_of_all_keys_leaves_out_the_objects(kv: Cli) -> None:
+    """The whole range was rejected."""
+    kv("kv", "put", "listed", "b")
+    listed = kv("kv", "get", "", "--prefix", "--keys-only")
+    assert listed.returncode == 0, listed.stderr
+    assert "listed" in listed.stdout.split()
+    assert "/decube/kubernetes/" not in listed.stdout
+    assert "warning: protected keys below /decube/ are left out" in listed.stderr
+    assert kv("kv", "get", "l", "--prefix").stderr == ""
+
+
+@pytest.mark.requires("etcdctl")
+def test_etcdctl_lists_the_keys_that_it_may_read(kv: Cli) -> None:
+    address = kv.environment["DECUBE_ENDPOINTS"]
+    etcdctl(address, "put", "by-etcdctl", "b")
+    listed = etcdctl(address, "get", "", "--prefix", "--keys-only")
+    assert "by-etcdctl" in listed.split()
+    assert "/decube/" not in listed
+    assert "permission denied" in etcdctl(address, "del", "", "--prefix")
+
+
+def test_a_migration_does_not_copy_only_the_readable_keys(
+    kv: Cli, fresh_etcd: Callable[[], str]
+) -> None:
+    moved = kv(
+        "migrate", "--from", kv.environment["DECUBE_ENDPOINTS"], "--to", fresh_etcd(), "--yes"
+    )
+    assert moved.returncode != 0
+    assert "objects of the Kubernetes API" in moved.stderr
 
 
 def test_the_owner_uses_other_keys_and_reads_pods(kv: Cli) -> None:

@@ -83,6 +83,18 @@ impl<'a> Scan<'a> {
         };
         let resume = self.resume.take();
         let from = resume.as_deref().unwrap_or(from);
+        let mut parts = self.request.hidden.visible_parts(from, end);
+        parts.all(|(from, end)| self.slice_interval(state, from, end, keys_max))
+    }
+
+    /// Returns true when the interval is complete, and otherwise sets `resume`.
+    fn slice_interval(
+        &mut self,
+        state: &State,
+        from: &[u8],
+        end: Option<&[u8]>,
+        keys_max: usize,
+    ) -> bool {
         let mut entries = state.index.range_at(from, end, self.revision);
         for _ in 0..keys_max {
             if self.records.len() >= self.records_max {

@@ -4,12 +4,14 @@
 //! state, such as an empty key, too many operations, or a key that is put twice. The writer decides
 //! everything that depends on the state.
 
+mod hidden_keys;
 mod requests;
 mod results;
 mod status;
 
 use bytes::Bytes;
 
+pub use self::hidden_keys::HiddenKeys;
 pub use self::requests::*;
 pub use self::results::*;
 pub use self::status::*;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Alarm, KeyRange, LeaseId, Revision};
+use super::{Alarm, HiddenKeys, KeyRange, LeaseId, Revision};
 use crate::auth::AuthRequest;
 
 /// The field by which a range is sorted.
@@ -59,6 +59,8 @@ pub struct RangeRequest {
     pub min_create_revision: i64,
     /// See `min_mod_revision`.
     pub max_create_revision: i64,
+    /// Keys that an interval leaves out, also of its count.
+    pub hidden: HiddenKeys,
 }
 
 /// Writes one key.

@@ -112,6 +112,7 @@ fn range_request() -> impl Strategy<Value = RangeRequest> {
             max_mod_revision: bounds.1,
             min_create_revision: bounds.2,
             max_create_revision: bounds.3,
+            ..RangeRequest::default()
         },
     )
 }

@@ -5,11 +5,13 @@
 
 use std::sync::Arc;
 
-use decube_engine::{AuthCaller, AuthError, Engine, KeyRange, LeaseId, RangeRequest, Record};
+use decube_engine::{
+    AuthCaller, AuthError, Engine, HiddenKeys, KeyRange, LeaseId, RangeRequest, Record,
+};
 use tonic::Status;
 
 use super::keys::{ROOT, SECRETS};
-use super::{Caller, KeyAccess, Principal, Protection, Reach};
+use super::{Caller, KeyAccess, Principal, Protection, Reach, confirm_hidden};
 use crate::status;
 use crate::store::Store;
 
@@ -51,10 +53,12 @@ impl Caller {
         execute: impl AsyncFnOnce(Arc<Store>, Request) -> Result<Reply, Status>,
     ) -> Result<Reply, Status> {
         let (protection, principal) = self.standing(store);
-        protection.check(principal, &request)?;
+        let hidden = protection.check_filtered(principal, self.needs_all_keys, &request)?;
+        let store =
+            &if hidden.is_empty() { Arc::clone(store) } else { Arc::new(store.without(hidden)) };
         if !request.writes() {
             let reply = execute(Arc::clone(store), request.clone()).await?;
-            self.check(store, &request)?;
+            confirm_hidden(hidden, self.check(store, &request)?)?;
             return Ok(reply);
         }
         let user = store.user.as_deref().cloned().unwrap_or_else(unchecked);
@@ -67,10 +71,11 @@ impl Caller {
         response
     }
 
-    /// Rejects a request that reaches keys which this caller may not use now.
-    pub(crate) fn check(&self, store: &Store, request: &impl Reach) -> Result<(), Status> {
+    /// Rejects a request that reaches keys which this caller may not use now, or returns the keys
+    /// that its response must leave out.
+    pub(crate) fn check(&self, store: &Store, request: &impl Reach) -> Result<HiddenKeys, Status> {
         let (protection, principal) = self.standing(store);
-        protection.check(principal, request)
+        protection.check_filtered(principal, self.needs_all_keys, request)
     }
 
     /// Rejects a call that ends, renews or describes a lease with protected keys.

@@ -1,5 +1,7 @@
 //! The keys of the server's own data, and which of them stay open on a guarded store.
 
+use decube_engine::HiddenKeys;
+
 /// Begins the keys of all objects.
 pub(super) const ROOT: &[u8] = b"/decube/";
 
@@ -34,7 +36,7 @@ pub(super) const COMMANDS: [&[u8]; 5] = [
 
 /// Begin the keys that no guarded API trusts. All other keys below [`ROOT`] are guarded, so a new
 /// kind of object is safe without a change here.
-const OPEN: [&[u8]; 6] = [
+pub(super) const OPEN: [&[u8]; 6] = [
     b"/decube/lease-names/",
     b"/decube/leases/",
     b"/decube/locks/",
@@ -72,6 +74,12 @@ impl<'a> Keys<'a> {
     pub(super) fn are_guarded(self, has_real_pods: bool) -> bool {
         let is_open = OPEN.iter().any(|prefix| self.are_within(prefix));
         self.overlap(ROOT) && !is_open && (has_real_pods || !self.are_within(PODS))
+    }
+
+    /// Whether it is an interval that has room for a key which is not hidden.
+    pub(super) fn reach_beyond(self, hidden: HiddenKeys) -> bool {
+        let end = (self.range_end != FROM_KEY).then_some(self.range_end);
+        !self.range_end.is_empty() && hidden.visible_parts(self.key, end).next().is_some()
     }
 
     /// Whether all keys begin with `prefix`, which is below [`ROOT`].

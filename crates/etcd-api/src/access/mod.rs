@@ -11,6 +11,7 @@
 //! All checks are a comparison of keys, unless the request reaches `/decube/` or names a lease.
 
 mod checks;
+mod hidden;
 mod keys;
 mod owner;
 mod protection;
@@ -22,10 +23,11 @@ use decube_engine::{Auth, Engine, Record};
 use decube_tls::ClientName;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
+pub(crate) use self::hidden::retain_visible;
 pub(crate) use self::keys::SECRETS;
 pub(crate) use self::owner::LOCAL_ACCESS;
 pub use self::owner::OwnerToken;
-pub(crate) use self::protection::{Principal, Protection, administers};
+pub(crate) use self::protection::{Principal, Protection, administers, confirm_hidden};
 pub(crate) use self::reach::{KeyAccess, Reach};
 use crate::auth;
 use crate::options::ServeOptions;
@@ -40,6 +42,9 @@ static OWNER: HeaderName = HeaderName::from_static("decube-owner-token");
 /// Marks calls that a standby forwards for its clients. They are not forwarded again: two members
 /// may each take the other one for the primary.
 pub(crate) static FORWARDED: HeaderName = HeaderName::from_static("decube-forwarded");
+
+/// Marks the calls of a client that copies a store, for which a partial result is worse than none.
+static ALL_KEYS: HeaderName = HeaderName::from_static("decube-all-keys");
 
 /// The headers with the token of an etcd user.
 static TOKENS: [HeaderName; 2] = [HeaderName::from_static("token"), http::header::AUTHORIZATION];
@@ -69,6 +74,8 @@ pub(crate) struct Caller {
     credentials: Option<Arc<Credentials>>,
     /// The certificate is that of a standby, and says nothing about the standby's client.
     pub(crate) is_forwarded: bool,
+    /// Its ranges and watches are rejected if they would leave out keys.
+    pub(crate) needs_all_keys: bool,
 }
 
 impl Caller {
@@ -79,7 +86,13 @@ impl Caller {
             owner_token: headers.get(&OWNER).cloned(),
             credentials: None,
             is_forwarded: headers.contains_key(&FORWARDED),
+            needs_all_keys: headers.contains_key(&ALL_KEYS),
         }
+    }
+
+    /// The same caller, for reads that must be complete.
+    pub(crate) fn needing_all_keys(&self) -> Self {
+        Self { needs_all_keys: true, ..self.clone() }
     }
 
     /// Keeps the headers about an etcd user, which are needed only while authentication is on.

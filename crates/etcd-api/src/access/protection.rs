@@ -6,10 +6,15 @@
 //!   only servers and administrators use those, or write pods.
 //! - A store is guarded while the orchestrator is on or it has jobs. Then anonymous clients use
 //!   only the open keys below `/decube/`, and do not administer the store.
+//! - While access control is off, a range or watch that reaches beyond the keys which its client may
+//!   not read leaves them out. One that has only such keys is rejected, so that they do not seem absent.
 
-use decube_engine::{Compare, CompareOperator, CompareTarget, KeyRange, RangeRequest, Record};
+use decube_engine::{
+    Compare, CompareOperator, CompareTarget, HiddenKeys, KeyRange, RangeRequest, Record,
+};
 use tonic::Status;
 
+use super::hidden;
 use super::keys::{COMMANDS, JOBS, KUBERNETES, Keys, PODS, ROOT, SECRETS};
 use super::reach::{KeyAccess, Reach};
 use crate::grpc::Method;
@@ -89,6 +94,44 @@ impl Protection {
         denied.map_or(Ok(()), |status| Err(status()))
     }
 
+    /// Like [`Self::check`], but accepts ranges and watches that have readable keys too, unless the
+    /// caller needs all keys. Returns the keys that they must leave out.
+    pub(crate) fn check_filtered(
+        self,
+        principal: Principal,
+        needs_all_keys: bool,
+        request: &impl Reach,
+    ) -> Result<HiddenKeys, Status> {
+        let mut hidden = HiddenKeys::default();
+        let denied = request.find_map(&mut |access| {
+            let denial = self.denial(principal, access)?;
+            hidden = self.hidden_from(principal);
+            let is_filtered = matches!(access, KeyAccess::List(keys) if keys.reach_beyond(hidden));
+            (needs_all_keys || hidden.is_empty() || !is_filtered).then_some(denial)
+        });
+        if let Some(status) = denied {
+            return Err(status());
+        }
+        if !hidden.is_empty() {
+            hidden::warn_once();
+        }
+        Ok(hidden)
+    }
+
+    /// The keys that a principal may not read. None while access control is on, which rejects
+    /// requests instead.
+    pub(crate) fn hidden_from(self, principal: Principal) -> HiddenKeys {
+        if self.is_on() || matches!(principal, Principal::Server | Principal::Administrator) {
+            HiddenKeys::default()
+        } else if self.guards_against(principal) {
+            hidden::guarded(self.has_objects())
+        } else if self.has_objects() {
+            hidden::objects()
+        } else {
+            HiddenKeys::default()
+        }
+    }
+
     fn denial(self, principal: Principal, access: KeyAccess<'_>) -> Option<fn() -> Status> {
         let keys = access.keys();
         let is_trusted = matches!(principal, Principal::Server | Principal::Administrator);
@@ -162,6 +205,11 @@ impl Protection {
     }
 }
 
+/// Rejects the result of a read that left out `used`, if other keys are hidden by now.
+pub(crate) fn confirm_hidden(used: HiddenKeys, now: HiddenKeys) -> Result<(), Status> {
+    if now.is_empty() || now == used { Ok(()) } else { Err(status::protection_changed()) }
+}
+
 fn jobs() -> KeyRange {
     KeyRange { key: JOBS.0.into(), end: JOBS.1.into() }
 }
@@ -187,6 +235,30 @@ pub(crate) fn administers(method: Method) -> bool {
         | M::AuthStatus | M::Authenticate | M::UserGet | M::UserList | M::RoleGet | M::RoleList
         | M::HealthCheck | M::HealthList | M::HealthWatch | M::Reflection | M::ReflectionAlpha => {
             false
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn exactly_the_keys_that_cannot_be_read_are_hidden(
+            key in "/decube[./0]((kubernetes|lease-names|leases|locks|migratio[mno]|pods|tables)[./0]?)?[\0a]?",
+            mode in prop::sample::select(&[GuardMode::Always, GuardMode::ByData, GuardMode::Never]),
+            principal in prop::sample::select(&[Principal::Anonymous, Principal::Owner, Principal::Server]),
+            (objects, jobs) in (0..2_i64, 0..2_i64),
+        ) {
+            let protection = Protection { mode, secrets: [0, objects, jobs], has_job_rows: false };
+            let read = KeyAccess::List(Keys::single(key.as_bytes()));
+            prop_assert_eq!(
+                protection.hidden_from(principal).contains(key.as_bytes()),
+                protection.check_filtered(principal, false, &read).is_err()
+            );
         }
     }
 }

@@ -6,9 +6,12 @@ use super::keys::{Keys, ROOT};
 use crate::wire::etcdserverpb as pb;
 use crate::wire::etcdserverpb::request_op::Request;
 
-/// One access to keys. A comparison and a watch are reads.
+/// One access to keys.
 #[derive(Clone, Copy)]
 pub(crate) enum KeyAccess<'a> {
+    /// A range or a watch, whose response can leave out keys.
+    List(Keys<'a>),
+    /// A comparison or a snapshot, which would be wrong without some of its keys.
     Read(Keys<'a>),
     Put(&'a [u8], LeaseId),
     Delete(Keys<'a>),
@@ -17,13 +20,13 @@ pub(crate) enum KeyAccess<'a> {
 impl<'a> KeyAccess<'a> {
     pub(super) fn keys(self) -> Keys<'a> {
         match self {
-            Self::Read(keys) | Self::Delete(keys) => keys,
+            Self::List(keys) | Self::Read(keys) | Self::Delete(keys) => keys,
             Self::Put(key, _) => Keys::single(key),
         }
     }
 
     pub(super) fn is_write(self) -> bool {
-        !matches!(self, Self::Read(_))
+        !matches!(self, Self::List(_) | Self::Read(_))
     }
 
     /// The lease to which a key is attached.
@@ -46,7 +49,7 @@ pub(crate) trait Reach: Clone {
 
     /// Whether it can put or delete a key.
     fn writes(&self) -> bool {
-        self.any(|access| !matches!(access, KeyAccess::Read(_)))
+        self.any(|access| matches!(access, KeyAccess::Put(..) | KeyAccess::Delete(_)))
     }
 
     /// Whether it can read, write or compare a key below [`ROOT`].
@@ -58,6 +61,13 @@ pub(crate) trait Reach: Clone {
     fn reaches_guarded_keys(&self) -> bool {
         self.any(|access| access.keys().are_guarded(true))
     }
+
+    /// Whether a guarded store may leave keys out of its response.
+    fn may_have_hidden_keys(&self) -> bool {
+        self.any(|access| {
+            matches!(access, KeyAccess::List(keys) if !keys.range_end.is_empty() && keys.are_guarded(true))
+        })
+    }
 }
 
 impl Reach for KeyAccess<'_> {
@@ -68,7 +78,7 @@ impl Reach for KeyAccess<'_> {
 
 impl Reach for pb::RangeRequest {
     fn find_map<T>(&self, test: &mut impl FnMut(KeyAccess<'_>) -> Option<T>) -> Option<T> {
-        test(KeyAccess::Read(Keys { key: &self.key, range_end: &self.range_end }))
+        test(KeyAccess::List(Keys { key: &self.key, range_end: &self.range_end }))
     }
 }
 
@@ -86,7 +96,7 @@ impl Reach for pb::DeleteRangeRequest {
 
 impl Reach for pb::WatchCreateRequest {
     fn find_map<T>(&self, test: &mut impl FnMut(KeyAccess<'_>) -> Option<T>) -> Option<T> {
-        test(KeyAccess::Read(Keys { key: &self.key, range_end: &self.range_end }))
+        test(KeyAccess::List(Keys { key: &self.key, range_end: &self.range_end }))
     }
 }
 

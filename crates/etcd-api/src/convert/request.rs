@@ -6,8 +6,9 @@
 
 use bytes::Bytes;
 use decube_engine::{
-    Compare, CompareOperator, CompareTarget, DeleteRangeRequest, KeyRange, LeaseId, Operation,
-    PutRequest, RangeRequest, Revision, SortOrder, SortTarget, TxnRequest, WatchId, WatchRequest,
+    Compare, CompareOperator, CompareTarget, DeleteRangeRequest, HiddenKeys, KeyRange, LeaseId,
+    Operation, PutRequest, RangeRequest, Revision, SortOrder, SortTarget, TxnRequest, WatchId,
+    WatchRequest,
 };
 use tonic::Status;
 
@@ -15,17 +16,18 @@ use crate::status;
 use crate::wire::etcdserverpb as pb;
 
 /// Converts a read; rejects an unknown sort option.
-pub(crate) fn range(request: pb::RangeRequest) -> Result<RangeRequest, Status> {
+pub(crate) fn range(request: pb::RangeRequest, hidden: HiddenKeys) -> Result<RangeRequest, Status> {
     // The engine reports an empty key, which comes before a bad sort option.
     let sort = sort_option(&request)
         .or(request.key.is_empty().then_some((SortOrder::None, SortTarget::Key)))
         .ok_or_else(status::invalid_sort_option)?;
-    Ok(range_sorted(request, sort))
+    Ok(range_sorted(request, sort, hidden))
 }
 
 fn range_sorted(
     request: pb::RangeRequest,
     (sort_order, sort_target): (SortOrder, SortTarget),
+    hidden: HiddenKeys,
 ) -> RangeRequest {
     RangeRequest {
         range: KeyRange { key: request.key, end: request.range_end },
@@ -39,6 +41,7 @@ fn range_sorted(
         max_mod_revision: request.max_mod_revision,
         min_create_revision: request.min_create_revision,
         max_create_revision: request.max_create_revision,
+        hidden,
     }
 }
 
@@ -91,26 +94,30 @@ enum FirstError {
     BadSort,
 }
 
-/// Converts a transaction with all operations inside it.
-pub(crate) fn transaction(request: pb::TxnRequest) -> Transaction {
+/// Converts a transaction with all operations inside it. Its ranges leave out `hidden`.
+pub(crate) fn transaction(request: pb::TxnRequest, hidden: HiddenKeys) -> Transaction {
     let mut fault = None;
-    let request = txn(request, &mut fault);
+    let request = txn(request, hidden, &mut fault);
     Transaction { request, empty_means_bad_sort: fault == Some(FirstError::BadSort) }
 }
 
-fn txn(request: pb::TxnRequest, fault: &mut Option<FirstError>) -> TxnRequest {
+fn txn(request: pb::TxnRequest, hidden: HiddenKeys, fault: &mut Option<FirstError>) -> TxnRequest {
     TxnRequest {
         compares: request.compare.into_iter().map(compare).collect(),
-        success: request.success.into_iter().map(|op| operation(op, fault)).collect(),
-        failure: request.failure.into_iter().map(|op| operation(op, fault)).collect(),
+        success: request.success.into_iter().map(|op| operation(op, hidden, fault)).collect(),
+        failure: request.failure.into_iter().map(|op| operation(op, hidden, fault)).collect(),
         beyond_quota: false,
     }
 }
 
-fn operation(operation: pb::RequestOp, fault: &mut Option<FirstError>) -> Operation {
+fn operation(
+    operation: pb::RequestOp,
+    hidden: HiddenKeys,
+    fault: &mut Option<FirstError>,
+) -> Operation {
     use pb::request_op::Request;
     match operation.request {
-        Some(Request::RequestRange(request)) => range(request).map_or_else(
+        Some(Request::RequestRange(request)) => range(request, hidden).map_or_else(
             |_bad_sort| {
                 fault.get_or_insert(FirstError::BadSort);
                 Operation::Empty
@@ -119,7 +126,7 @@ fn operation(operation: pb::RequestOp, fault: &mut Option<FirstError>) -> Operat
         ),
         Some(Request::RequestPut(request)) => Operation::Put(put(request)),
         Some(Request::RequestDeleteRange(request)) => Operation::DeleteRange(delete_range(request)),
-        Some(Request::RequestTxn(request)) => Operation::Txn(txn(request, fault)),
+        Some(Request::RequestTxn(request)) => Operation::Txn(txn(request, hidden, fault)),
         None => {
             fault.get_or_insert(FirstError::Empty);
             Operation::Empty
@@ -205,7 +212,8 @@ mod tests {
     }
 
     fn check_first_fault(success: Vec<pb::RequestOp>, bad_sort_is_first: bool) {
-        let txn = transaction(pb::TxnRequest { success, ..Default::default() });
+        let txn =
+            transaction(pb::TxnRequest { success, ..Default::default() }, HiddenKeys::default());
         assert_eq!(txn.empty_means_bad_sort, bad_sort_is_first);
     }
 
@@ -221,7 +229,7 @@ mod tests {
     #[test]
     fn an_empty_key_is_reported_before_a_bad_sort_option() {
         let request = pb::RangeRequest { sort_target: 9, ..Default::default() };
-        assert!(range(request).is_ok(), "the engine refuses the empty key");
+        assert!(range(request, HiddenKeys::default()).is_ok(), "the engine refuses the empty key");
     }
 
     #[test]

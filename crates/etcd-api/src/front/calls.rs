@@ -1,13 +1,13 @@
 //! Unary calls.
 
-use decube_engine::{Command, Compare, Error as CommandError, LeaseId, Outcome, Revision};
+use decube_engine::{Command, Error as CommandError, LeaseId, Outcome, Revision};
 use decube_front_end::Error;
 use http::Response;
 use tonic::Status;
 
-use super::guard::{Guard, execute_if};
+use super::guard::{Guard, Permit, execute_if};
 use super::{FrontRouter, rejection, unsupported};
-use crate::access::Reach;
+use crate::access::{Reach, confirm_hidden};
 use crate::convert;
 use crate::grpc::{self, Method, ReplyBody, RequestBody};
 use crate::metrics::{Call, OpenStream};
@@ -105,17 +105,17 @@ impl FrontRouter {
         grpc::unary(body, &self.limits, self.counted(method), handler, grpc::message_response).await
     }
 
-    /// Rejects a write above the request limit, or on protected keys. Returns its premises.
+    /// Rejects a write above the request limit, or on protected keys.
     async fn check(
         &self,
         request: &(impl prost::Message + Reach),
         guard: Guard,
-    ) -> Result<Vec<Compare>, Status> {
-        let premises = guard.check(&self.front, request).await?;
+    ) -> Result<Permit, Status> {
+        let permit = guard.check(&self.front, request).await?;
         if request.encoded_len() + ENVELOPE_BYTES > self.options.request_bytes_max {
             return Err(status::request_too_large());
         }
-        Ok(premises)
+        Ok(permit)
     }
 
     pub(super) async fn execute(&self, command: Command) -> Result<Outcome, Status> {
@@ -128,15 +128,15 @@ impl FrontRouter {
         guard: Guard,
     ) -> Result<pb::RangeResponse, Status> {
         let keys = convert::Keys::of(&request);
-        let read = convert::range(request.clone())?;
+        let hidden = guard.hidden_keys(&self.front, &request).await?;
+        let read = convert::range(request.clone(), hidden)?;
         let result = self.front.range(&read).await.map_err(|error| rejection(&error))?;
-        // After the read, so that it covers everything that the read has seen.
-        guard.check(&self.front, &request).await?;
+        guard.confirm_read(&self.front, &request, hidden).await?;
         Ok(convert::range_reply(self.header(result.revision), result, keys))
     }
 
     async fn put(&self, request: pb::PutRequest, guard: Guard) -> Result<pb::PutResponse, Status> {
-        let premises = self.check(&request, guard).await?;
+        let Permit { premises, .. } = self.check(&request, guard).await?;
         match execute_if(&self.front, premises, Command::Put(convert::put(request))).await? {
             Outcome::Put(result) => Ok(convert::put_reply(self.header(result.revision), result)),
             outcome => Err(mismatched(&outcome)),
@@ -148,7 +148,7 @@ impl FrontRouter {
         request: pb::DeleteRangeRequest,
         guard: Guard,
     ) -> Result<pb::DeleteRangeResponse, Status> {
-        let premises = self.check(&request, guard).await?;
+        let Permit { premises, .. } = self.check(&request, guard).await?;
         let command = Command::DeleteRange(convert::delete_range(request));
         match execute_if(&self.front, premises, command).await? {
             Outcome::DeleteRange(result) => {
@@ -160,16 +160,17 @@ impl FrontRouter {
 
     async fn txn(&self, request: pb::TxnRequest, guard: Guard) -> Result<pb::TxnResponse, Status> {
         let reply = convert::Reply::of(&request);
+        let hidden = guard.hidden_keys(&self.front, &request).await?;
         let convert::Transaction { request: txn, empty_means_bad_sort } =
-            convert::transaction(request.clone());
+            convert::transaction(request.clone(), hidden);
         let result = if txn.is_read_only() {
             let result = self.front.read_txn(&txn).await;
-            // After the read, so that it covers everything that the read has seen.
-            guard.check(&self.front, &request).await?;
+            guard.confirm_read(&self.front, &request, hidden).await?;
             result.map_err(|error| rejection(&error))
         } else {
-            let premises = self.check(&request, guard).await?;
-            match execute_if(&self.front, premises, Command::Txn(txn)).await {
+            let permit = self.check(&request, guard).await?;
+            confirm_hidden(hidden, permit.hidden)?;
+            match execute_if(&self.front, permit.premises, Command::Txn(txn)).await {
                 Ok(Outcome::Txn(result)) => Ok(result),
                 Ok(outcome) => Err(mismatched(&outcome)),
                 Err(rejected) => Err(rejected),

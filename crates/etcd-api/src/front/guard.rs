@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use decube_engine::{
-    Command, Compare, Error as CommandError, KeyRange, LeaseId, Outcome, RangeRequest,
+    Command, Compare, Error as CommandError, HiddenKeys, KeyRange, LeaseId, Outcome, RangeRequest,
 };
 use decube_front_end::{Error, FrontEnd};
 use decube_tls::ClientName;
@@ -15,7 +15,7 @@ use http::HeaderMap;
 use tonic::Status;
 
 use super::{FrontRouter, rejection};
-use crate::access::{Caller, Principal, Protection, Reach, SECRETS, vouch_for};
+use crate::access::{Caller, Principal, Protection, Reach, SECRETS, confirm_hidden, vouch_for};
 use crate::options::GuardMode;
 use crate::status;
 
@@ -24,6 +24,16 @@ use crate::status;
 pub(super) struct Guard {
     principal: Principal,
     mode: GuardMode,
+    needs_all_keys: bool,
+}
+
+/// The terms on which a request is accepted.
+#[derive(Default)]
+pub(super) struct Permit {
+    /// The conditions under which the check of a write holds, for [`execute_if`].
+    pub(super) premises: Vec<Compare>,
+    /// The keys that its ranges leave out.
+    pub(super) hidden: HiddenKeys,
 }
 
 impl Guard {
@@ -33,8 +43,9 @@ impl Guard {
         headers: &HeaderMap,
     ) -> Self {
         let secret = &router.front.secret()[..];
-        let principal = Caller::of(name, headers).principal(Some(secret), &router.options);
-        Self { principal, mode: router.options.guard }
+        let caller = Caller::of(name, headers);
+        let principal = caller.principal(Some(secret), &router.options);
+        Self { principal, mode: router.options.guard, needs_all_keys: caller.needs_all_keys }
     }
 
     fn is_trusted(self) -> bool {
@@ -46,15 +57,14 @@ impl Guard {
         vouch_for(self.principal, Some(front.secret()), headers);
     }
 
-    /// Rejects a request that reaches protected keys or their leases. Returns the conditions under
-    /// which this check of a write holds, for [`execute_if`].
+    /// Rejects a request that reaches protected keys or their leases.
     pub(super) async fn check(
         self,
         front: &FrontEnd,
         request: &(impl Reach + Sync),
-    ) -> Result<Vec<Compare>, Status> {
+    ) -> Result<Permit, Status> {
         if self.is_trusted() {
-            return Ok(Vec::new());
+            return Ok(Permit::default());
         }
         let mut leases = BTreeSet::new();
         request.find_map(&mut |access| {
@@ -63,10 +73,10 @@ impl Guard {
         });
         let reaches_root = request.reaches_root();
         if !reaches_root && leases.is_empty() {
-            return Ok(Vec::new());
+            return Ok(Permit::default());
         }
         let protection = self.protection(front).await?;
-        protection.check(self.principal, request)?;
+        let hidden = protection.check_filtered(self.principal, self.needs_all_keys, request)?;
         if protection.guards_against(self.principal) {
             for id in leases {
                 let keys = keys_of(front, id).await?;
@@ -77,7 +87,30 @@ impl Guard {
         }
         // Each condition costs the writer a read, so frequent writes of open keys have none.
         let has_premises = request.writes() && request.reaches_guarded_keys();
-        Ok(if has_premises { protection.premises(request) } else { Vec::new() })
+        let premises = if has_premises { protection.premises(request) } else { Vec::new() };
+        Ok(Permit { premises, hidden })
+    }
+
+    /// The keys that a read must leave out. It must still be checked, by [`Self::confirm_read`].
+    pub(super) async fn hidden_keys(
+        self,
+        front: &FrontEnd,
+        request: &(impl Reach + Sync),
+    ) -> Result<HiddenKeys, Status> {
+        if !request.may_have_hidden_keys() {
+            return Ok(HiddenKeys::default());
+        }
+        Ok(self.check(front, request).await?.hidden)
+    }
+
+    /// Checks a read after it was executed, so that it covers everything that the read has seen.
+    pub(super) async fn confirm_read(
+        self,
+        front: &FrontEnd,
+        request: &(impl Reach + Sync),
+        hidden: HiddenKeys,
+    ) -> Result<(), Status> {
+        confirm_hidden(hidden, self.check(front, request).await?.hidden)
     }
 
     /// Rejects a change of alarms by a client without rights.

@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 
 use super::guard::Guard;
 use super::{FrontRouter, rejection};
-use crate::access::Reach;
+use crate::access::{Reach, retain_visible};
 use crate::convert;
 use crate::grpc::{self, MessageStream, Messages, ReplyBody, RequestBody};
 use crate::metrics::OpenStream;
@@ -118,11 +118,12 @@ impl Stream {
                 Next::Items => {
                     // Requests must not interrupt it: they can arrive more often than it ends.
                     let taking = self.router.draining.run_until_cancelled(self.watchers.take());
-                    let items = taking.await.ok_or_else(status::stopped)?;
-                    let rejected = self.find_rejected(&items).await?;
+                    let mut items = taking.await.ok_or_else(status::stopped)?;
+                    let rejected = self.find_rejected(&mut items).await?;
                     for item in items {
                         match item {
-                            WatchItem::Events { id, .. } if rejected.contains_key(&id) => {}
+                            WatchItem::Events { id, events, .. }
+                                if events.is_empty() || rejected.contains_key(&id) => {}
                             item => self.send(item)?,
                         }
                     }
@@ -139,21 +140,22 @@ impl Stream {
         Ok(self.outgoing.take())
     }
 
-    /// Finds watchers with events that the client may not see any more.
+    /// Finds watchers with events that the client may not see any more, and removes the events that
+    /// wider watchers leave out.
     async fn find_rejected(
         &mut self,
-        items: &[WatchItem],
+        items: &mut [WatchItem],
     ) -> Result<BTreeMap<WatchId, String>, Status> {
         let mut rejected = BTreeMap::new();
         for item in items {
-            if let WatchItem::Events { id, .. } = item
-                && let Some(request) = self.reaching.get(id)
-                && let Err(rejection) = self.guard.check(&self.router.front, request).await
-            {
-                if rejection.code() != Code::PermissionDenied {
-                    return Err(rejection);
+            let WatchItem::Events { id, events, .. } = item else { continue };
+            let Some(request) = self.reaching.get(id) else { continue };
+            match self.guard.check(&self.router.front, request).await {
+                Ok(permit) => retain_visible(events, permit.hidden),
+                Err(denied) if denied.code() == Code::PermissionDenied => {
+                    rejected.insert(*id, reason(&denied));
                 }
-                rejected.insert(*id, reason(&rejection));
+                Err(failure) => return Err(failure),
             }
         }
         Ok(rejected)
@@ -200,7 +202,7 @@ impl Stream {
         let (fragment, progress_notify) = (request.fragment, request.progress_notify);
         let reaching = request.reaches_root().then(|| request.clone());
         let allowed = self.guard.check(&self.router.front, &request).await;
-        let created = match allowed.and_then(|_no_premises| self.charges.reserve(&request)) {
+        let created = match allowed.and_then(|_permit| self.charges.reserve(&request)) {
             Ok(bytes) => {
                 let created = self.watchers.create(convert::watch(request));
                 match &created {

@@ -13,7 +13,7 @@ use crate::wire::etcdserverpb as pb;
 /// Reads keys. Reads are linearizable because a revision is visible as soon as it is acknowledged.
 pub(crate) fn range(store: &Store, request: pb::RangeRequest) -> Result<pb::RangeResponse, Status> {
     let keys = convert::Keys::of(&request);
-    let request = convert::range(request)?;
+    let request = convert::range(request, store.hidden)?;
     let result = store
         .read(RequestKind::Range, |engine| engine.range_for(store.user.as_deref(), &request))?;
     Ok(convert::range_reply(store.header(result.revision), result, keys))
@@ -44,7 +44,8 @@ pub(crate) async fn delete_range(
 pub(crate) async fn txn(store: &Store, request: pb::TxnRequest) -> Result<pb::TxnResponse, Status> {
     let reply = convert::Reply::of(&request);
     let size = store.check_size(&request);
-    let convert::Transaction { request, empty_means_bad_sort } = convert::transaction(request);
+    let convert::Transaction { request, empty_means_bad_sort } =
+        convert::transaction(request, store.hidden);
     let result = if request.is_read_only() {
         store.read(RequestKind::ReadonlyTxn, |engine| {
             engine.read_txn_for(store.user.as_deref(), &request)

@@ -7,7 +7,9 @@
 use std::iter;
 use std::sync::Arc;
 
-use decube_engine::{Error, RangeChunk, RangeChunks, RangeRequest, SortOrder, SortTarget};
+use decube_engine::{
+    Error, HiddenKeys, RangeChunk, RangeChunks, RangeRequest, SortOrder, SortTarget,
+};
 use prost::Message as _;
 use tonic::Status;
 
@@ -32,7 +34,7 @@ pub(crate) fn range_stream(
 ) -> Result<Chunks, Status> {
     let keys = Keys::of(&request);
     let filtered = is_filtered(&request);
-    let translated = convert::range(request.clone())?;
+    let translated = convert::range(request.clone(), store.hidden)?;
     check(&translated, filtered)?;
     if translated.count_only || translated.sort_target != SortTarget::Key {
         // With a target but no order, Range sorts, which needs all keys.
@@ -44,7 +46,7 @@ pub(crate) fn range_stream(
     let chunks = store.engine.range_chunks(range, revision);
     let mut reading = RangeSender {
         store: Arc::clone(store),
-        chunks: chunks.map_err(rejected)?,
+        chunks: chunks.map_err(rejected)?.without(store.hidden),
         keys,
         next_keys: FIRST_KEYS,
         left: usize::try_from(limit).ok().filter(|&limit| limit > 0).unwrap_or(usize::MAX),
@@ -58,7 +60,7 @@ pub(crate) fn range_stream(
 
 /// Rejects the requests that `range_stream` rejects.
 pub(crate) fn check_stream(request: &pb::RangeRequest) -> Result<(), Status> {
-    check(&convert::range(request.clone())?, is_filtered(request))
+    check(&convert::range(request.clone(), HiddenKeys::default())?, is_filtered(request))
 }
 
 /// Returns the response of Range in chunks.

@@ -66,7 +66,7 @@ pub(crate) async fn snapshot(
 /// A snapshot contains all protected keys.
 fn check(caller: &Caller, store: &Arc<Store>) -> Result<(), Status> {
     store.for_call(Method::Snapshot, caller)?;
-    caller.check(store, &pb::SnapshotRequest::default())
+    caller.check(store, &pb::SnapshotRequest::default()).map(drop)
 }
 
 /// The next encoded message. The digest is the last one, so a stream without it is incomplete.

@@ -5,6 +5,7 @@ not UTF-8.
 """
 
 import asyncio
+from functools import partial
 from typing import Annotated, Any
 
 from decube.cli.arguments import BYTES, COUNT, to_printable_line
@@ -23,11 +24,12 @@ from decube.cli.kv.rest_reads import list_keys, read_key, sees_all_keys
 from decube.cli.kv.target import EtcdTarget, parse_lease_id, revision_hints, run_with_store
 from decube.cli.options import Consistency
 from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.terminal.errors import report
 from decube.cli.terminal.inputs import read_input
 from decube.cli.terminal.output import print_line, print_object
 from decube.client.rest import RestClient
 from decube.client.routes import KEY_RANGE
-from decube.kit.errors import Invalid, NotFound
+from decube.kit.errors import Denied, Invalid, NotFound
 from decube.kit.text import escape_bytes, unescape_bytes
 from decube.store.protocol import Store
 from decube.store.types import (
@@ -62,6 +64,7 @@ _COMPACTED_HINT = (
     "these changes are not in the history any more: read the keys with `decube kv get -o json`, "
     "then watch with --rev from the revision after the printed one"
 )
+_ALL_KEYS_HINT = "an administrator's certificate (--cert and --key) reads all keys"
 Prefix = Annotated[bool, Parameter(negative=(), help="All keys that start with KEY.")]
 FromKey = Annotated[bool, Parameter(negative=(), help="KEY and all keys after it.")]
 Escaped = Annotated[
@@ -151,9 +154,7 @@ def get(
     with_values = not (keys_only or count_only or output == "name")
 
     def with_port() -> RangeResult:
-        return asyncio.run(
-            run_with_store(target, lambda store: _read_range_in_pages(store, first, limit))
-        )
+        return asyncio.run(_read_visible_keys(target, first, limit))
 
     def with_login(client: RestClient) -> RangeResult:
         if not sees_all_keys(client):
@@ -257,7 +258,7 @@ def watch(
                 print_events(batch.events, output)
 
     with revision_hints(compacted=_COMPACTED_HINT):
-        asyncio.run(run_with_store(target, print_changes))
+        asyncio.run(run_with_store(target, print_changes, needs_all_keys=False))
 
 
 def _execute_operation(target: EtcdTarget, operation: Operation) -> Any:  # noqa: ANN401 - the caller checks
@@ -265,6 +266,17 @@ def _execute_operation(target: EtcdTarget, operation: Operation) -> Any:  # noqa
         return (await store.txn(Txn(success=(operation,)))).results[0]
 
     return asyncio.run(run_with_store(target, run))
+
+
+async def _read_visible_keys(target: EtcdTarget, request: RangeRequest, limit: int) -> RangeResult:
+    """Read a range, with a warning if the store leaves out protected keys."""
+    read = partial(_read_range_in_pages, request=request, limit=limit)
+    try:
+        return await run_with_store(target, read)
+    except Denied:
+        result = await run_with_store(target, read, needs_all_keys=False)
+    report("warning: protected keys below /decube/ are left out", _ALL_KEYS_HINT)
+    return result
 
 
 async def _read_range_in_pages(store: Store, request: RangeRequest, limit: int) -> RangeResult:

@@ -129,10 +129,12 @@ async def run_with_store(
     *,
     chosen_by: str = "--endpoints or DECUBE_ENDPOINTS",
     patient: bool = False,
+    needs_all_keys: bool = True,
 ) -> Result:
     """Connect to the store and run `work` on it. Error hints name the option `chosen_by`.
 
-    With `patient`, unreachable endpoints are retried until the timeout.
+    With `patient`, unreachable endpoints are retried until the timeout. Without `needs_all_keys`,
+    ranges and watches leave out the keys that a guarded store does not show to this user.
     """
     from decube.cli.kv.owner import with_owner_token
     from decube.store.remote import RemoteOptions, RemoteStore
@@ -146,6 +148,7 @@ async def run_with_store(
     options = RemoteOptions(
         endpoints=endpoints,
         tls=tls,
+        needs_all_keys=needs_all_keys,
         request_timeout_s=timeout_s,
         patient=patient,
         # A refused connection is reported at once; a silent endpoint can use its whole share.

@@ -169,6 +169,7 @@ def _build_client_options(
         endpoints=tuple(url.strip() for url in urls.split(",") if url.strip()),
         tls=tls,
         credentials=credentials,
+        needs_all_keys=True,
         request_timeout_s=_REQUEST_S_MAX,
     )
 

@@ -80,7 +80,8 @@ class RemoteOptions(msgspec.Struct, frozen=True, kw_only=True):
     `patient`, each endpoint is tried once, for a user who waits at a terminal. A watch that finds
     no endpoint for `watch_resume_timeout_s` ends with `Unavailable`, unless it is a cache's.
     `identify` returns metadata for the next call, in place of `credentials`, and `extra_metadata`
-    more for one endpoint. `backend` is the value of `StoreStatus.backend`.
+    more for one endpoint. With `needs_all_keys`, a guarded DeCube rejects a range or watch instead
+    of leaving out protected keys. `backend` is the value of `StoreStatus.backend`.
     """
 
     endpoints: tuple[str, ...]
@@ -88,6 +89,7 @@ class RemoteOptions(msgspec.Struct, frozen=True, kw_only=True):
     credentials: Credentials | None = None
     identify: Callable[[], Awaitable[Metadata]] | None = None
     extra_metadata: Callable[[Endpoint], Metadata] | None = None
+    needs_all_keys: bool = False
     request_timeout_s: float = 10.0
     patient: bool = True
     connect_timeout_s: float = 2.0

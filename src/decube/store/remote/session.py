@@ -30,6 +30,7 @@ NO_METADATA: Final[Metadata] = ()
 # The default TTL of an unused token is 300 s. Where it is shorter, streams are opened again.
 STREAM_TOKEN_AGE_S_MAX: Final = 60.0
 
+_ALL_KEYS: Final[Metadata] = (("decube-all-keys", "true"),)
 _DISABLED: Final = "authentication is not enabled"
 _STALE: Final = (
     "invalid auth token",
@@ -53,6 +54,7 @@ class Session:
         self._authenticate = authenticate
         self._endpoint = endpoint
         self._extra_metadata = options.extra_metadata
+        self._fixed_metadata = _ALL_KEYS if options.needs_all_keys else NO_METADATA
         self._credentials = credentials = options.credentials
         self._identify = options.identify
         self._clock = clock
@@ -75,7 +77,8 @@ class Session:
         `NOT_SENT` when it does not respond.
         """
         user = await self._user_auth_metadata(timeout_s, age_s_max, rejected)
-        return user if self._extra_metadata is None else user + self._extra_metadata(self._endpoint)
+        extra = self._extra_metadata(self._endpoint) if self._extra_metadata else NO_METADATA
+        return user + extra + self._fixed_metadata
 
     async def _user_auth_metadata(
         self, timeout_s: float, age_s_max: float, rejected: Metadata | None

@@ -66,11 +66,13 @@ impl Steps<'_> {
     ) -> Result<Reply, Status> {
         let engine = &self.store.engine;
         let outdated = status::auth(AuthError::OldRevision);
+        // An observer watches the engine directly, so it must be allowed to read its whole prefix.
+        let caller = self.caller.needing_all_keys();
         loop {
             let revision = engine.auth().revision();
             let store = self.store.for_step(self.caller);
             let step = async |store: Arc<Store>, request| execute(&store, request).await;
-            match self.caller.execute(&store, request.clone(), step).await {
+            match caller.execute(&store, request.clone(), step).await {
                 Err(status)
                     if status.message() == outdated.message()
                         && engine.auth().revision() != revision => {}

@@ -1,14 +1,15 @@
-//! Ends the watchers of protected keys when their protection begins.
+//! Ends the watchers of protected keys when their protection begins, and removes the events of such
+//! keys for wider watchers.
 //!
 //! The check before each delivery decides. Without events a watcher would stay open, so the stream
 //! also watches the secrets, whose creation begins the protection.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use decube_engine::{KeyRange, WatchId, WatchItem, WatchRequest, WatchStream};
+use decube_engine::{HiddenKeys, KeyRange, WatchId, WatchItem, WatchRequest, WatchStream};
 use tonic::Status;
 
-use crate::access::{Principal, Protection, SECRETS};
+use crate::access::{Principal, Protection, SECRETS, retain_visible};
 use crate::wire::etcdserverpb::WatchCreateRequest;
 
 /// The ids of the watchers of the secrets. Clients use none below zero.
@@ -52,13 +53,30 @@ impl ProtectedWatchers {
     }
 
     /// Returns the watchers that are not allowed any more, which the caller must cancel.
-    pub(super) fn denied(&mut self, standing: (Protection, Principal)) -> Vec<(WatchId, Status)> {
+    pub(super) fn denied(
+        &mut self,
+        standing: (Protection, Principal),
+        needs_all_keys: bool,
+    ) -> Vec<(WatchId, Status)> {
         if self.checked.replace(standing) == Some(standing) {
             return Vec::new();
         }
         let (protection, principal) = standing;
-        let denial = |(id, request)| Some((id, protection.check(principal, request).err()?));
+        let denial = |(id, request)| {
+            Some((id, protection.check_filtered(principal, needs_all_keys, request).err()?))
+        };
         self.requests.iter().map(|(id, request)| (*id, request)).filter_map(denial).collect()
+    }
+
+    /// Removes the events of hidden keys, and items that have no others.
+    pub(super) fn hide(&self, hidden: HiddenKeys, items: &mut Vec<WatchItem>) {
+        items.retain_mut(|item| match item {
+            WatchItem::Events { id, events, .. } if self.requests.contains_key(id) => {
+                retain_visible(events, hidden);
+                !events.is_empty()
+            }
+            _ => true,
+        });
     }
 
     /// Removes the items of ended watchers, and those of the secrets' watchers.

@@ -155,14 +155,18 @@ impl WatchResponses {
     }
 
     /// Takes events from the engine.
-    fn take(&mut self) {
+    fn take(&mut self, context: &Context<'_>) {
         let mut items = self.watchers.take(TAKE_BYTES_MAX);
         if self.is_for_anyone && self.store.engine.auth_is_enabled() {
             self.closed = Some(status::users_required());
             return;
         }
-        if !self.protected.is_empty() {
+        if !self.protected.is_empty() && !items.is_empty() {
             self.end_protected(&mut items);
+            if items.is_empty() {
+                // The engine notifies only after a take that found nothing.
+                context.waker().wake_by_ref();
+            }
         }
         if !self.permitted.is_empty() {
             self.end_denied(&mut items);
@@ -256,7 +260,7 @@ impl WatchResponses {
             self.poll_requests(context)?;
             if self.throttle.poll_ready(context).is_ready() {
                 self.waker.arm(context);
-                self.take();
+                self.take(context);
             }
             if !self.queued.is_empty() || self.closed.is_some() {
                 continue;

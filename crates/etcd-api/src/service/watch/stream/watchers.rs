@@ -108,9 +108,11 @@ impl WatchResponses {
     }
 
     /// Ends watchers of protected keys that the client may not read any more. Removes their items,
-    /// which were taken before this check.
+    /// which were taken before this check, and the events that other watchers leave out.
     pub(super) fn end_protected(&mut self, items: &mut Vec<WatchItem>) {
-        let denied = self.protected.denied(self.caller.standing(&self.store));
+        let (protection, principal) = self.caller.standing(&self.store);
+        let denied = self.protected.denied((protection, principal), self.caller.needs_all_keys);
+        self.protected.hide(protection.hidden_from(principal), items);
         ProtectedWatchers::filter(&denied.iter().map(|(id, _)| *id).collect(), items);
         for (id, rejected) in denied {
             self.cancel(id, reason(&rejected));
