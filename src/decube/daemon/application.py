@@ -341,7 +341,10 @@ def _store_tasks(
         tasks.append(_leader_election_task(node, directory, store, work))
         tasks += () if orchestrator is None else orchestrator.shared_store_tasks(store)
     elif orchestrator is not None:
-        tasks.append(orchestrator.work_on_primary(backend.own, backend.is_standby))
+        # Controllers start anew after a restore, whose objects may need migrations first.
+        leading = orchestrator.work_on_primary(backend.own, backend.is_standby)
+        gate = dependencies.recovery.gate
+        tasks.append(Task(leading.name, lambda: gate.run_between_pauses(leading.run)))
     if orchestrator is not None:
         tasks.append(orchestrator.networks_task(store))
     if unused_peers(settings):

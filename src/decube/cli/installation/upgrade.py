@@ -3,10 +3,11 @@
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
-from decube.cli.options import ObjectOutput, Timeout
+from decube.cli.options import Address, ObjectOutput, Timeout
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
+from decube.client.rest import DEFAULT_ADDRESS
 from decube.kit.durations import Duration
 from decube.kit.errors import Invalid
 from decube.kit.imports import import_structlog
@@ -21,7 +22,17 @@ Internal = Annotated[bool, Parameter(show=False, negative=())]
 File = Annotated[
     Path | None, Parameter(help="The archive or the .deb of a release, or its directory.")
 ]
-DryRun = Annotated[bool, Parameter(negative=(), help="Run all checks, and change nothing.")]
+DryRun = Annotated[
+    bool,
+    Parameter(
+        negative=(),
+        help="Run all checks, list the objects to migrate, and change nothing.",
+    ),
+]
+Kubeconfig = Annotated[
+    Path | None,
+    Parameter(help="For --dry-run without a file: the kubeconfig of the cluster to check."),
+]
 Rollback = Annotated[
     bool, Parameter(negative=(), help="Return to the previous release, keeping the data.")
 ]
@@ -54,6 +65,8 @@ def upgrade(
     restore_snapshot: RestoreSnapshot = False,
     allow_downgrade: AllowDowngrade = False,
     force: Force = False,
+    kubeconfig: Kubeconfig = None,
+    address: Address = DEFAULT_ADDRESS,
     timeout: HealthTimeout = Duration.of_seconds(300),
     output: ObjectOutput = "table",
     describe: Internal = False,
@@ -68,19 +81,27 @@ def upgrade(
 
     Upgrade the servers first, one after another, and then the other machines.
 
+    A dry run lists the Kubernetes objects that the release of this command
+    migrates. Without a file it does only that, for any running server.
+
     For example:
 
         sudo decube upgrade decube-0.2.0-x86_64.tar.gz --dry-run
         sudo decube upgrade decube-0.2.0-x86_64.tar.gz
         sudo decube upgrade --rollback
+        new-release/bin/decube upgrade --dry-run
     """
-    _validate_options(file, rollback=rollback, restore_snapshot=restore_snapshot, dry_run=dry_run)
+    _validate_options(file, rollback=rollback, restore_snapshot=restore_snapshot)
     import_structlog()
+    from decube.cli.installation import affected_objects
     from decube.installation.layout import Layout
     from decube.installation.steps import require_root
     from decube.installation.upgrade import checks, preparation, procedure
     from decube.installation.upgrade.service import follow
 
+    if dry_run and file is None and not rollback:
+        affected_objects.print_for_cluster(kubeconfig, address, output)
+        return 0
     require_root("upgrade")
     layout = Layout()
     installation = preparation.require_installation(layout)
@@ -101,6 +122,9 @@ def upgrade(
             restore_snapshot=restore_snapshot,
         )
         planned = preparation.begin_upgrade(layout, options, announce)
+        if dry_run and not rollback:
+            objects = affected_objects.announce_for_installation(layout, announce)
+            return _print_outcome(planned, output, objects=objects)
         if dry_run or planned.outcome is not None:
             return _print_outcome(planned, output)
     try:
@@ -110,18 +134,14 @@ def upgrade(
         raise
 
 
-def _validate_options(
-    file: Path | None, *, rollback: bool, restore_snapshot: bool, dry_run: bool
-) -> None:
+def _validate_options(file: Path | None, *, rollback: bool, restore_snapshot: bool) -> None:
     if rollback and file is not None:
         raise Invalid("give either a file or --rollback", field="rollback")
     if restore_snapshot and not rollback:
         raise Invalid("--restore-snapshot goes with --rollback", field="restore_snapshot")
-    if dry_run and not rollback and file is None:
-        raise Invalid("--dry-run needs a file or --rollback", field="dry_run")
 
 
-def _print_outcome(upgrade: "Upgrade", output: str) -> int:
+def _print_outcome(upgrade: "Upgrade", output: str, **further_fields: object) -> int:
     origin, target = upgrade.origin.id, upgrade.target.id
     outcome = "unchanged" if origin == target else upgrade.outcome or "planned"
     summary = {
@@ -135,9 +155,8 @@ def _print_outcome(upgrade: "Upgrade", output: str) -> int:
     is_fine = outcome in ("unchanged", "planned", "succeeded")
     if output != "table":
         fields = {"outcome": outcome, "from": origin, "to": target, "reason": upgrade.reason}
-        print_object(
-            {**fields, "snapshot": upgrade.snapshot_id, "kept_data": upgrade.kept_data}, output
-        )
+        kept = {"snapshot": upgrade.snapshot_id, "kept_data": upgrade.kept_data}
+        print_object({**fields, **kept, **further_fields}, output)
     elif is_fine:
         print_line(summary)
     if not is_fine:

@@ -6,12 +6,12 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Unavailable
-from decube.kit.tasks import wait_at_most
+from decube.kit.tasks import cancel_and_wait, wait_at_most
 from decube.store.types import RangeRequest, RangeResult, Txn, TxnResult, has_put
 from decube.store.wrappers import DelegatingStore, Pending, Result
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
 
     from decube.daemon.recovery.etcd_timeline import EtcdTimeline
     from decube.store.protocol import Store
@@ -34,10 +34,14 @@ class GatedStore(DelegatingStore):
         self._open.set()
         self._idle = asyncio.Event()
         self._writes = 0
+        self._work: asyncio.Future[None] | None = None
 
     async def pause(self) -> None:
-        """Block new calls, and wait until the transactions in flight have ended."""
+        """Block new calls, and wait until the transactions in flight and the work have ended."""
         self._open.clear()
+        if self._work is not None:
+            self._work.cancel()
+            await asyncio.wait((self._work,), timeout=_WAIT_S_MAX)
         self._idle.clear()
         if self._writes:
             await wait_at_most(self._idle.wait(), _WAIT_S_MAX)
@@ -45,6 +49,21 @@ class GatedStore(DelegatingStore):
     def resume(self) -> None:
         """Unblock the calls that `pause` blocked."""
         self._open.set()
+
+    async def run_between_pauses(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Run work that each pause cancels, and that starts anew with the data after it."""
+        while True:
+            await self._open.wait()
+            if not self._open.is_set():
+                continue  # paused again before this task woke
+            self._work = running = asyncio.ensure_future(work())
+            try:
+                await asyncio.wait((running,))
+            finally:
+                self._work = None
+                await cancel_and_wait(running)
+            if not running.cancelled():
+                return running.result()
 
     def _call(self, operation: str, call: Callable[[Store], Pending[Result]]) -> Pending[Result]:
         is_open = self._open.is_set() or operation == "status"

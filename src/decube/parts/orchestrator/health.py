@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
 import structlog
@@ -110,6 +110,16 @@ class ApiServerReadinessTracker:
         self._wait_for_roles = wait_for_roles
         self._clock = clock
         self._ready = asyncio.Event()
+        self._is_postponed = False
+
+    @contextmanager
+    def postponed(self) -> Iterator[None]:
+        """Keep a starting server from becoming ready, while it migrates objects as the leader."""
+        self._is_postponed = True
+        try:
+            yield
+        finally:
+            self._is_postponed = False
 
     @property
     def is_ready(self) -> bool:
@@ -134,6 +144,8 @@ class ApiServerReadinessTracker:
             self.finished_hooks.add(hook)
         if self._has_default_account:
             await self._wait_until_storage_key_exists(_DEFAULT_ACCOUNT_KEY)
+        while self._is_postponed:
+            await self._clock.sleep(_POLL_S)
         self._ready.set()
 
     async def _wait_until_storage_key_exists(self, key: bytes) -> None:

@@ -32,6 +32,7 @@ from decube.parts.orchestrator.health import ApiServerReadinessTracker, ControlP
 from decube.parts.orchestrator.identity.files import ClusterSecretAndCa, derive_cluster_ca
 from decube.parts.orchestrator.identity.signers import NodeCertificateSigner, UserCertificateSigner
 from decube.parts.orchestrator.identity.token_key import derive_token_signing_key
+from decube.parts.orchestrator.migrations.runner import complete_migrations, try_migrating_objects
 from decube.parts.orchestrator.options import DEFAULT_OPTIONS, SCHEDULER, ControlPlaneOptions
 from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
@@ -337,9 +338,11 @@ class KubernetesControlPlanePart(Part):
     async def _bootstrap_and_run_controllers(self, registry: Registry, store: Store) -> None:
         tunnel, has_dns = self._pod_tunnel, self._options.has_dns
         # Before the controllers, so that readiness implies all system objects exist.
-        # The task "bootstrap" retries and reports a failure.
-        with suppress(Exception):
-            await create_system_objects(registry, store, tunnel, has_dns=has_dns)
+        # The tasks "bootstrap" and "migrations" retry and report a failure.
+        with self._readiness.postponed():
+            with suppress(Exception):
+                await create_system_objects(registry, store, tunnel, has_dns=has_dns)
+            await try_migrating_objects(registry, store, self._clock)
         # Without the CRDs, the garbage collector could not find owners of custom kinds.
         await self._watch_caches.definitions.cache.wait_until_loaded()
         watch_caches, clock = self._watch_caches, self._clock
@@ -351,4 +354,5 @@ class KubernetesControlPlanePart(Part):
         tasks["bootstrap"] = lambda _: bootstrap_cluster(
             registry, store, clock, tunnel, has_dns=has_dns
         )
+        tasks["migrations"] = partial(complete_migrations, registry, store, clock)
         await self._supervisor.run(tasks)

@@ -13,7 +13,9 @@ from decube.kit.supervision import run_supervised
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.identity.front_proxy import requestheader_config_map_data
 from decube.parts.orchestrator.model.kinds import API_SERVICES, built_in_kinds
+from decube.parts.orchestrator.model.metadata import annotations_of
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
+from decube.parts.orchestrator.registry.upgrade_marks import INACTIVE
 from decube.parts.orchestrator.usage.kinds import METRICS_GROUP, NODE_REPORTS
 from decube.reconcile.informer import list_and_watch
 
@@ -142,6 +144,8 @@ class Aggregator:
             if b'"service"' not in entry.row.value:
                 continue  # Most are local, and there is one for each version of each CRD group.
             api_service = decode_stored_object(API_SERVICES, entry.row.value, 0)
+            if INACTIVE in annotations_of(api_service):
+                continue
             if api_service["spec"].get("service") and not is_built_in_api(api_service):
                 name = api_service["metadata"]["name"]
                 self._servers[name] = self._create_or_update_extension_server(

@@ -41,7 +41,7 @@ from decube.parts.orchestrator.model.kinds import (
     NAMESPACES,
     SERVICES,
 )
-from decube.parts.orchestrator.model.metadata import ObjectKey, name_of
+from decube.parts.orchestrator.model.metadata import ObjectKey, annotations_of, name_of
 from decube.parts.orchestrator.model.networks import SERVICE_NAME
 from decube.parts.orchestrator.registry.strategies.apiregistration import (
     AUTOMANAGED_LABEL,
@@ -49,6 +49,7 @@ from decube.parts.orchestrator.registry.strategies.apiregistration import (
     build_local_api_service,
     local_available_condition,
 )
+from decube.parts.orchestrator.registry.upgrade_marks import INACTIVE
 from decube.parts.orchestrator.registry.webhooks.service_resolver import (
     name_of_service_port,
     ready_endpoints_for_port,
@@ -107,6 +108,8 @@ class APIServiceAvailabilityController(ObjectController[APIService]):
     async def reconcile(
         self, api_service: APIService, snapshot: CacheSnapshot, context: ControllerContext
     ) -> ReconcilePlan:
+        if INACTIVE in annotations_of(api_service):
+            return ReconcilePlan()
         condition, requeue_after_s = local_available_condition(snapshot.timestamp), None
         if server := self._aggregator.servers_by_api_service_name.get(name_of(api_service)):
             failure = _service_unavailable_reason(

@@ -47,6 +47,7 @@ from decube.parts.orchestrator.model.workloads import (
     job_finished_condition,
 )
 from decube.parts.orchestrator.registry.strategies.batch.schedules import CronJobSchedule
+from decube.parts.orchestrator.registry.upgrade_marks import DEBIAN_CRON
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -71,7 +72,7 @@ _MISSED_TIMES_MAX: Final = 100
 
 
 class _ScheduleWithChangeTime(NamedTuple):
-    expression_and_zone: tuple[str, str]
+    expression_zone_and_rules: tuple[str, str, bool]
     since: datetime
 
 
@@ -108,7 +109,7 @@ class CronJobController(Controller[CronJob]):
         events = list(_unexpected_job_events(jobs))
         if spec.get("suspend"):
             return ReconcilePlan(steps, events=events)
-        schedule = CronJobSchedule(*observed.expression_and_zone)
+        schedule = CronJobSchedule.of_cron_job(cron_job)
         last_time = datetime.fromisoformat(
             status.get("lastScheduleTime") or cron_job["metadata"]["creationTimestamp"]
         )
@@ -133,12 +134,16 @@ class CronJobController(Controller[CronJob]):
     def _track_schedule_change(self, cron_job: CronJob, now: datetime) -> _ScheduleWithChangeTime:
         """Return a CronJob's schedule, and when this controller saw it change."""
         key, spec = key_of(cron_job), cron_job["spec"]
-        current = spec["schedule"], spec.get("timeZone", "")
+        current = (
+            spec["schedule"],
+            spec.get("timeZone", ""),
+            DEBIAN_CRON in annotations_of(cron_job),
+        )
         if key not in self._schedules:
             self._schedules[key] = _ScheduleWithChangeTime(
                 current, datetime.min.replace(tzinfo=UTC)
             )
-        elif self._schedules[key].expression_and_zone != current:
+        elif self._schedules[key].expression_zone_and_rules != current:
             self._schedules[key] = _ScheduleWithChangeTime(current, now)
         return self._schedules[key]
 

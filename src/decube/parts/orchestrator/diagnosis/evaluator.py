@@ -12,9 +12,15 @@ from decube.model.reserved_addresses import ReservedAddressSet
 from decube.parts.orchestrator.diagnosis.findings import (
     DiagnosedObjectRef,
     Diagnosis,
+    Finding,
     ReadForbidden,
 )
-from decube.parts.orchestrator.diagnosis.rules import RULES, describe_inactivity, diagnose
+from decube.parts.orchestrator.diagnosis.rules import (
+    RULES,
+    describe_inactivity,
+    diagnose,
+    diagnose_upgrade_marks,
+)
 from decube.parts.orchestrator.diagnosis.services import (
     INGRESSES,
     SELECTABLE_WORKLOADS,
@@ -23,6 +29,7 @@ from decube.parts.orchestrator.diagnosis.services import (
 from decube.parts.orchestrator.diagnosis.view import UserScopedLister, decode_cache_entry
 from decube.parts.orchestrator.model import kinds
 from decube.parts.orchestrator.model.errors import StatusError, not_found
+from decube.parts.orchestrator.registry.upgrade_marks import MARK_PREFIX
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator
@@ -50,6 +57,15 @@ _KINDS_WITH_SELECTORS: Final = (
     *WEBHOOK_CONFIGURATIONS,
 )
 """Their rules follow the selector of a Service."""
+_KINDS_WITH_ONLY_MARKS: Final[tuple[ResourceKind, ...]] = (
+    kinds.CLUSTER_ROLES,
+    kinds.CLUSTER_ROLE_BINDINGS,
+    kinds.ROLE_BINDINGS,
+    kinds.FLOW_SCHEMAS,
+    kinds.REPLICATION_CONTROLLERS,
+)
+"""They have no rule, but an upgrade can mark them."""
+_MARK_PREFIX: Final = MARK_PREFIX.encode()
 _WORKLOADS: Final[dict[str, ResourceKind]] = {
     kind.kind: kind
     for kind in (*SELECTABLE_WORKLOADS, kinds.REPLICA_SETS, kinds.JOBS, kinds.CRON_JOBS)
@@ -108,10 +124,8 @@ class ObjectDiagnoser:
             for listed_kind in listed:
                 for entry in list(self._watch_caches.for_kind(listed_kind).cache.entries()):
                     is_covered = kind is None and _is_covered_by_owner_diagnosis(entry, is_listed)
-                    if not is_covered and (
-                        found := _diagnose_cache_entry(view, listed_kind, entry)
-                    ):
-                        problems.append(found)
+                    if not is_covered:
+                        problems += _diagnose_cache_entry(view, listed_kind, entry)
                     if self._clock.monotonic_s() - slice_start_s > _TIME_SLICE_S:
                         await asyncio.sleep(0)
                         slice_start_s = self._clock.monotonic_s()
@@ -124,7 +138,7 @@ class ObjectDiagnoser:
     def _diagnosable_kinds(self) -> list[ResourceKind]:
         custom = self._watch_caches.catalogue.custom_kinds()
         preferred = (kind for kind in custom if self._kind_in_preferred_version(kind) is kind)
-        return [*RULES, kinds.NAMESPACES, *preferred]
+        return [*RULES, kinds.NAMESPACES, *_KINDS_WITH_ONLY_MARKS, *preferred]
 
     def _is_owner_visible_to_user(
         self, may_read: MayRead, namespace: str, owner: PartialOwnerReference
@@ -173,7 +187,7 @@ def _diagnose_with_pending_problems(
     view: UserScopedLister, kind: ResourceKind, obj: Object
 ) -> Diagnosis:
     """Diagnose an object. If it has no problem but is still starting, report what it waits for."""
-    if finding := diagnose(view, kind, obj):
+    if finding := diagnose(view, kind, obj) or next(diagnose_upgrade_marks(kind, obj), None):
         return Diagnosis.from_finding(finding)
     if (note := describe_inactivity(kind, obj)) or not view.has_allowed_startup:
         return Diagnosis(note=note)
@@ -203,15 +217,18 @@ def _json_mentions_deletion_timestamp(entry: Entry[IndexedObjectFields]) -> bool
 
 def _diagnose_cache_entry(
     view: UserScopedLister, kind: ResourceKind, entry: Entry[IndexedObjectFields]
-) -> Problem | None:
+) -> list[Problem]:
     can_fail = kind in RULES or kind.custom is not None or _json_mentions_deletion_timestamp(entry)
-    if not can_fail or not view.may_read(kind, entry.view.metadata.namespace, ""):
-        return None
+    is_relevant = can_fail or _MARK_PREFIX in entry.row.value
+    if not is_relevant or not view.may_read(kind, entry.view.metadata.namespace, ""):
+        return []
+    findings: list[Finding | None] = []
     try:
-        finding = diagnose(view, kind, decode_cache_entry(kind, entry))
+        obj = decode_cache_entry(kind, entry)
+        findings += diagnose_upgrade_marks(kind, obj)
+        findings.append(diagnose(view, kind, obj))
     except ReadForbidden:
-        return None
+        pass
     except (KeyError, TypeError, ValueError):  # One malformed object must not hide all problems.
         _log.exception("an object cannot be diagnosed", key=entry.row.key)
-        return None
-    return finding.summarize_with_root_cause() if finding else None
+    return [finding.summarize_with_root_cause() for finding in findings if finding]

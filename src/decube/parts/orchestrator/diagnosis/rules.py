@@ -10,7 +10,8 @@ from decube.parts.orchestrator.diagnosis.findings import DiagnosedObjectRef, Fin
 from decube.parts.orchestrator.diagnosis.view import STARTUP_S
 from decube.parts.orchestrator.model import kinds
 from decube.parts.orchestrator.model.conditions import find_condition
-from decube.parts.orchestrator.model.metadata import is_terminating
+from decube.parts.orchestrator.model.metadata import annotations_of, is_terminating
+from decube.parts.orchestrator.registry.upgrade_marks import PROBLEM_REASONS, remedy_for_mark
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -46,6 +47,17 @@ def diagnose(view: UserScopedLister, kind: ResourceKind, obj: Object) -> Finding
         return _diagnose_custom_resource(view, DiagnosedObjectRef.from_object(kind, obj), obj)
     rule = RULES.get(kind)
     return rule(view, obj) if rule else None
+
+
+def diagnose_upgrade_marks(kind: ResourceKind, obj: Object) -> Iterator[Finding]:
+    """Yield what an upgrade has left to the user. Such an object works, so it causes nothing."""
+    subject, annotations = DiagnosedObjectRef.from_object(kind, obj), annotations_of(obj)
+    if kind in (kinds.PODS, kinds.PERSISTENT_VOLUME_CLAIMS):
+        return  # They only inherit the mark of their workload.
+    for mark, reason in PROBLEM_REASONS.items():
+        if mark in annotations:
+            step = remedy_for_mark(mark, str(subject))
+            yield Finding(subject, reason, annotations[mark], step, "warning")
 
 
 def describe_inactivity(kind: ResourceKind, obj: Object) -> str:

@@ -151,7 +151,7 @@ def diagnose_cron_job(view: UserScopedLister, cron_job: api.CronJob) -> Finding 
 
     status = cron_job.get("status", {})
     last = status.get("lastScheduleTime") or cron_job["metadata"]["creationTimestamp"]
-    missed = CronJobSchedule(spec["schedule"], spec.get("timeZone", "")).most_recent_schedule_time(
+    missed = CronJobSchedule.of_cron_job(cron_job).most_recent_schedule_time(
         datetime.fromisoformat(last), view.now - timedelta(seconds=STARTUP_S)
     )
     if missed is None:

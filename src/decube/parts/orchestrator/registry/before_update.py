@@ -17,6 +17,7 @@ from decube.parts.orchestrator.registry.field_manager import (
     record_managed_fields_of_update,
 )
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_for_kind
+from decube.parts.orchestrator.registry.upgrade_marks import update_marks
 from decube.parts.orchestrator.validation.metadata import (
     drop_duplicate_owner_references,
     preserve_system_fields,
@@ -46,6 +47,8 @@ def set_defaults_and_managed_fields(
     strategy.set_defaults(new)
     if attributes.options.subresource == "status":
         strategy.prepare_for_status_update(new, old)
+    elif attributes.options.user is not None and not attributes.options.subresource:
+        update_marks(new, old, is_replaced=attributes.options.replaced_version is not None)
     record_managed_fields_of_update(
         attributes.kind, new, old, attributes.options, now, schema=schema
     )

@@ -30,6 +30,9 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
 
 ANNOTATIONS_BYTES_MAX: Final = 256 * 1024
+FINALIZER_WITHOUT_DOMAIN: Final = (
+    "name is neither a standard finalizer name nor is it fully qualified"
+)
 # No vowels and no digits that look like letters, so that no words appear.
 SUFFIX_LETTERS: Final = "bcdfghjklmnpqrstvwxz2456789"
 _SUFFIX_LENGTH: Final = 5
@@ -176,8 +179,7 @@ def is_finalizer_missing_domain(name: str) -> bool:
 def validate_finalizer_has_domain(name: str, path: str, errors: FieldErrorList) -> None:
     """Validate that a finalizer is standard or qualified, like `validateKubeFinalizerName`."""
     if is_finalizer_missing_domain(name):
-        detail = "name is neither a standard finalizer name nor is it fully qualified"
-        errors.invalid(path, name, detail)
+        errors.invalid(path, name, FINALIZER_WITHOUT_DOMAIN)
 
 
 def validate_labels(labels: dict[str, str] | None, path: str, errors: FieldErrorList) -> None:

@@ -36,6 +36,7 @@ POD_AFFINITIES: Final[tuple[Literal["podAffinity", "podAntiAffinity"], ...]] = (
 _WEIGHT_MAX: Final = 100
 _UNSATISFIABLE_ACTIONS: Final = frozenset({"DoNotSchedule", "ScheduleAnyway"})
 _NODE_INCLUSION_POLICIES: Final = frozenset({"Honor", "Ignore"})
+KEY_IN_BOTH_LISTS: Final = "exists in both matchLabelKeys and mismatchLabelKeys"
 _POSITIVE: Final = "must be greater than zero"
 TAINT_EFFECTS: Final = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 _TOLERATION_OPERATORS: Final = ("Equal", "Exists")
@@ -147,8 +148,7 @@ def _validate_pod_affinity_term(term: PodAffinityTerm, path: str, errors: FieldE
     mismatch_keys = set(term.get("mismatchLabelKeys", ()))
     for index, key in enumerate(term.get("matchLabelKeys", ())):
         if key in mismatch_keys:
-            detail = "exists in both matchLabelKeys and mismatchLabelKeys"
-            errors.invalid(f"{path}.matchLabelKeys[{index}]", key, detail)
+            errors.invalid(f"{path}.matchLabelKeys[{index}]", key, KEY_IN_BOTH_LISTS)
     if not term["topologyKey"]:
         errors.required(f"{path}.topologyKey", "can not be empty")
     validate_string_format(

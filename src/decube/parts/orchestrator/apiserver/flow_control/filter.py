@@ -22,9 +22,10 @@ from decube.parts.orchestrator.apiserver.http.request_info import parse_request_
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.flow_control import EXEMPT
 from decube.parts.orchestrator.model.kinds import FLOW_SCHEMAS, PRIORITY_LEVEL_CONFIGURATIONS
-from decube.parts.orchestrator.model.metadata import name_of, uid_of
+from decube.parts.orchestrator.model.metadata import annotations_of, name_of, uid_of
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_for_kind
+from decube.parts.orchestrator.registry.upgrade_marks import INACTIVE
 
 if TYPE_CHECKING:
     from decube.access.users import User
@@ -153,6 +154,8 @@ class FlowControlFilter:
         self._classes, self._cached = [], {}
         for entry in self._schemas.entries():
             schema = decode_stored_object(FLOW_SCHEMAS, entry.row.value, 0)
+            if INACTIVE in annotations_of(schema):
+                continue
             spec = schema.get("spec", {})
             if (name := spec.get("priorityLevelConfiguration", {}).get("name", "")) in levels:
                 headers = (

@@ -33,6 +33,7 @@ from decube.parts.orchestrator.controllers.runtime.controller import (
     CustomQueueController,
     ObjectController,
 )
+from decube.parts.orchestrator.controllers.runtime.old_templates import pass_on_old_template_mark
 from decube.parts.orchestrator.controllers.runtime.plan import (
     ApiWriteResults,
     EventToRecord,
@@ -305,6 +306,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
     ) -> float | None:
         """Send a plan's writes, record its events, and return the requeue delay."""
         controller = self._controller
+        pass_on_old_template_mark(obj, plan)
         if plan.replan is None:
             result = await send_api_writes(context.registry, plan.steps, controller.field_manager)
         else:

@@ -15,6 +15,7 @@ from decube.parts.orchestrator.model.schema.types import (
     go_struct_name_of_kind,
     json_fields_of_struct,
 )
+from decube.parts.orchestrator.registry.upgrade_marks import drop_tolerated_errors
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.metadata import (
     validate_finalizer_has_domain,
@@ -151,6 +152,8 @@ class Strategy(Generic[ObjectT]):
             for index, name in enumerate(obj["metadata"].get("finalizers", ())):
                 validate_finalizer_has_domain(name, f"metadata.finalizers[{index}]", all_errors)
         all_errors += errors
+        if all_errors:
+            drop_tolerated_errors(obj, all_errors)
         return all_errors
 
     def warnings(self, _obj: ObjectT, /) -> Iterable[str]:

@@ -11,15 +11,20 @@ They differ from Debian's cron, which DeCube's own, non-Kubernetes jobs follow (
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from typing import TYPE_CHECKING, Final, NamedTuple
 from zoneinfo import ZoneInfo
 
 from decube.kit.cron import MACROS, CronSchedule, syntax_error
 from decube.kit.durations import parse_duration
+from decube.parts.orchestrator.model.metadata import annotations_of
+from decube.parts.orchestrator.registry.upgrade_marks import DEBIAN_CRON
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+
+    from decube.parts.orchestrator.model.api import CronJob
 
 _EVERY: Final = "@every "
 _LENGTH_MAX: Final = 1024
@@ -60,7 +65,7 @@ class _ParsedCronField(NamedTuple):
 class CronJobSchedule:
     """The schedule of a stored CronJob: a cron expression in a time zone, or a fixed interval."""
 
-    def __init__(self, schedule: str, zone: str = "") -> None:
+    def __init__(self, schedule: str, zone: str = "", *, is_debian: bool = False) -> None:
         """Parse `spec.schedule`. Raises `ValueError`, or `ZoneInfoNotFoundError` for the zone."""
         time_zone = ZoneInfo(zone or "UTC")
         self._rule: timedelta | _CronExpressionSchedule | CronSchedule
@@ -72,6 +77,15 @@ class CronJobSchedule:
             if syntax_error(expression):
                 raise
             self._rule = CronSchedule(expression, time_zone)
+        if is_debian:
+            with suppress(ValueError):  # Only Kubernetes knows `@every`.
+                self._rule = parse_debian_schedule(schedule, time_zone)
+
+    @classmethod
+    def of_cron_job(cls, cron_job: CronJob) -> CronJobSchedule:
+        """Return a CronJob's schedule, by Debian's rules if an upgrade has marked it."""
+        spec, is_debian = cron_job["spec"], DEBIAN_CRON in annotations_of(cron_job)
+        return cls(spec["schedule"], spec.get("timeZone", ""), is_debian=is_debian)
 
     def most_recent_schedule_time(self, after: datetime, now: datetime) -> datetime | None:
         """Return the most recent scheduled time in the interval `(after, now]`, if there is one."""
@@ -100,6 +114,14 @@ def parse_schedule(schedule: str, zone: tzinfo = UTC) -> timedelta | _CronExpres
         found = f"found {len(fields)}: [{' '.join(fields)}]"
         raise ValueError(f"expected exactly {len(_FIELD_BOUNDS)} fields, {found}")
     return _CronExpressionSchedule(list(map(_parse_cron_field, fields, _FIELD_BOUNDS)), zone)
+
+
+def parse_debian_schedule(schedule: str, zone: tzinfo) -> CronSchedule:
+    """Parse a CronJob's `schedule` as release a9347073 did. Raises `ValueError`."""
+    expression = MACROS.get(schedule, schedule).replace("?", "*")
+    if error := syntax_error(expression):
+        raise ValueError(error)
+    return CronSchedule(expression, zone)
 
 
 class _CronExpressionSchedule:

@@ -1,0 +1,31 @@
+"""Passes the mark of a workload with an outdated template on to what it creates."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+
+from decube.parts.orchestrator.controllers.runtime.plan import CreateStep, warning_event
+from decube.parts.orchestrator.model.kinds import JOBS, PERSISTENT_VOLUME_CLAIMS, PODS, REPLICA_SETS
+from decube.parts.orchestrator.model.metadata import annotations_of, with_annotations
+from decube.parts.orchestrator.registry.upgrade_marks import OLD_TEMPLATE, PROBLEM_REASONS
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.controllers.runtime.plan import ReconcilePlan
+    from decube.parts.orchestrator.model.metadata import AnyObject
+
+_CREATED_FROM_TEMPLATES: Final = (PODS, JOBS, REPLICA_SETS, PERSISTENT_VOLUME_CLAIMS)
+
+
+def pass_on_old_template_mark(owner: AnyObject, plan: ReconcilePlan) -> None:
+    """If an owner has the mark, add it to the objects that its plan creates, and warn."""
+    if (explanation := annotations_of(owner).get(OLD_TEMPLATE)) is None:
+        return
+    warning = warning_event(PROBLEM_REASONS[OLD_TEMPLATE], f"This workload {explanation}")
+    for index, step in enumerate(plan.steps):
+        if isinstance(step, CreateStep) and step.kind in _CREATED_FROM_TEMPLATES:
+            marked = with_annotations(step.obj, {OLD_TEMPLATE: explanation})
+            plan.steps[index] = replace(step, obj=marked)
+            if warning not in plan.events:
+                plan.events.append(warning)

@@ -1,0 +1,119 @@
+"""The annotations with which an upgrade marks objects from before a change of the rules.
+
+A mark's key selects a behaviour, and its value explains it to the user. Only `migrations/` sets
+marks. They grant nothing, so anybody who may write an object may also set or remove them.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.model.metadata import annotations_of
+from decube.parts.orchestrator.validation.metadata import (
+    FINALIZER_WITHOUT_DOMAIN,
+    is_finalizer_missing_domain,
+)
+from decube.parts.orchestrator.validation.scheduling import KEY_IN_BOTH_LISTS
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Mapping
+
+    from decube.parts.orchestrator.model.field_errors import FieldErrorList
+    from decube.parts.orchestrator.model.metadata import AnyObject, Object
+
+MARK_PREFIX: Final = "upgrade.decube.io/"
+DEBIAN_CRON: Final = f"{MARK_PREFIX}debian-cron"
+"""A CronJob keeps the times of Debian's cron."""
+INACTIVE: Final = f"{MARK_PREFIX}inactive"
+"""A FlowSchema or an APIService has no effect."""
+OLD_TEMPLATE: Final = f"{MARK_PREFIX}old-template"
+"""A workload, and what is created from its templates, is exempt from two newer validations."""
+MIN_AVAILABLE: Final = f"{MARK_PREFIX}min-available"
+"""The `minAvailable: 0` of a PodDisruptionBudget is not in its manifest."""
+REVIEW: Final = f"{MARK_PREFIX}review"
+"""An object has another effect than when it was written. The mark only lists it as a problem."""
+
+_REMOVAL: Final = "run `kubectl annotate {subject} {mark}-`"
+_REMEDIES: Final = {
+    DEBIAN_CRON: f"change its schedule; or, for Kubernetes' rules with this one, {_REMOVAL}",
+    INACTIVE: f"delete it if it is obsolete; to activate it, {_REMOVAL}",
+    OLD_TEMPLATE: "correct its template, as Kubernetes requires",
+    REVIEW: f"correct or delete it; if it is as you want it, {_REMOVAL}",
+}
+PROBLEM_REASONS: Final = {
+    DEBIAN_CRON: "DebianCronRules",
+    INACTIVE: "InactiveSinceUpgrade",
+    OLD_TEMPLATE: "OutdatedTemplate",
+    REVIEW: "ReviewAfterUpgrade",
+}
+"""The marks that are listed as problems."""
+_REVIEWED_FIELDS: Final = ("spec", "rules", "aggregationRule", "subjects")
+
+
+def remedy_for_mark(mark: str, subject: str) -> str:
+    """Return what to do about a mark; `subject` names the object as arguments of kubectl."""
+    return _REMEDIES[mark].format(subject=subject, mark=mark)
+
+
+def find_template_faults(workload: Object) -> Iterator[str]:
+    """Yield what `OLD_TEMPLATE` tolerates in the templates of a workload."""
+    spec = workload.get("spec", {})
+    spec = spec.get("jobTemplate", {}).get("spec", spec)
+    template = spec.get("template") or {}
+    for source in (template, *(spec.get("volumeClaimTemplates") or ())):
+        for name in source.get("metadata", {}).get("finalizers") or ():
+            if is_finalizer_missing_domain(name):
+                yield f'the finalizer "{name}" without a domain'
+    affinity = template.get("spec", {}).get("affinity", {})
+    for rules in (affinity.get("podAffinity", {}), affinity.get("podAntiAffinity", {})):
+        required = rules.get("requiredDuringSchedulingIgnoredDuringExecution") or ()
+        preferred = rules.get("preferredDuringSchedulingIgnoredDuringExecution") or ()
+        for term in (*required, *(weighted.get("podAffinityTerm", {}) for weighted in preferred)):
+            for key in term.get("matchLabelKeys") or ():
+                if key in (term.get("mismatchLabelKeys") or ()):
+                    yield f'the key "{key}" in both matchLabelKeys and mismatchLabelKeys'
+
+
+def drop_tolerated_errors(obj: AnyObject, errors: FieldErrorList) -> None:
+    """Remove the validation errors that `OLD_TEMPLATE` tolerates, if an object has that mark."""
+    if OLD_TEMPLATE in annotations_of(obj):
+        tolerated = (FINALIZER_WITHOUT_DOMAIN, KEY_IN_BOTH_LISTS)
+        errors[:] = [error for error in errors if not error.message.endswith(tolerated)]
+
+
+def update_marks(new: Object, old: Object, *, is_replaced: bool) -> None:
+    """Remove the marks that a user's update ends, and keep the others across a replacement.
+
+    A manifest knows no marks, so `kubectl replace` would otherwise remove them by accident.
+    """
+    for mark, explanation in annotations_of(old).items():
+        if (outlasts := _OUTLASTS_UPDATE.get(mark)) is None:
+            continue
+        annotations = dict(annotations_of(new))
+        if is_replaced:
+            annotations.setdefault(mark, explanation)
+        if mark == MIN_AVAILABLE and mark in annotations:
+            _update_implied_min_available(new.setdefault("spec", {}))
+        if not outlasts(new, old):
+            annotations.pop(mark, None)
+        new["metadata"]["annotations"] = annotations
+        if not annotations:
+            del new["metadata"]["annotations"]
+
+
+def _update_implied_min_available(spec: Object) -> None:
+    if "maxUnavailable" not in spec:
+        spec.setdefault("minAvailable", 0)
+    elif spec.get("minAvailable") == 0:
+        del spec["minAvailable"]  # A budget cannot have both, and the user knows only one.
+
+
+_OUTLASTS_UPDATE: Final[Mapping[str, Callable[[Object, Object], bool]]] = {
+    DEBIAN_CRON: lambda new, old: (
+        new.get("spec", {}).get("schedule") == old.get("spec", {}).get("schedule")
+    ),
+    INACTIVE: lambda _new, _old: False,
+    OLD_TEMPLATE: lambda new, _old: any(find_template_faults(new)),
+    MIN_AVAILABLE: lambda new, _old: new.get("spec", {}).get("minAvailable") == 0,
+    REVIEW: lambda new, old: all(new.get(name) == old.get(name) for name in _REVIEWED_FIELDS),
+}
