@@ -129,12 +129,12 @@ def test_listed_pods_can_be_created_again(cli: Cli) -> None:
     for name in ("copy-a", "copy-b"):
         cli("pods", "create", name, "-n", "from", "--label", f"of={name}", "--status", "running")
     listed = cli("pods", "list", "-n", "from", "-o", "yaml").stdout
-    rejected = cli("pods", "create", "-n", "to", "-f", "-", typed=listed)
+    rejected = cli("pods", "apply", "-n", "to", "-f", "-", typed=listed)
     assert rejected.returncode == 2
     assert 'namespace "from" in the file does not match --namespace "to"' in rejected.stderr
     assert cli("pods", "list", "-n", "to", "-o", "name").stdout == ""
-    moved = listed.replace("namespace: from", "namespace: to")
-    copied = cli("pods", "create", "-f", "-", typed=moved)
+    copied = cli("pods", "create", "-n", "to", "-f", "-", typed=listed)
+    assert 'warning: pod copy-a: namespace "from" in the file does not match' in copied.stderr
     assert copied.stdout == "pod/copy-a created\npod/copy-b created\n", copied.stderr
     pod = json.loads(cli("pods", "get", "copy-b", "-n", "to", "-o", "json").stdout)
     assert (pod["labels"], pod["status"]) == ({"of": "copy-b"}, "running")

@@ -104,24 +104,27 @@ class PodFields:
         return changed
 
 
-def merge_options_into_pod(pod: Pod, fields: PodFields, scope: NamespaceOption | None) -> Pod:
-    """Return the pod of a file with the fields that options add.
-
-    Raises `Invalid` if an option contradicts the file: one of them would be ignored.
-    """
+def merge_options_into_pod(
+    pod: Pod, fields: PodFields, scope: NamespaceOption | None
+) -> tuple[Pod, list[Invalid]]:
+    """Return the pod of a file with the fields of options, and an error for each contradiction."""
     changed = fields.changed_fields(pod)
     if scope is not None:
         changed["namespace"] = scope.namespace
+    conflicts = []
     for name, value in changed.items():
         given = pod.get(name)
         if isinstance(value, dict):
-            for key, text in (given or {}).items():
-                if value.get(key) != text:
-                    option = f"--{name.removesuffix('s')}"
-                    raise _option_conflict_error(f"{name}.{key}", text, option, value.get(key))
+            option = f"--{name.removesuffix('s')}"
+            conflicts += [
+                _option_conflict_error(f"{name}.{key}", text, option, value.get(key))
+                for key, text in (given or {}).items()
+                if value.get(key) != text
+            ]
         elif given and given != value:
-            raise _option_conflict_error(name, given, f"--{name.replace('_', '-')}", value)
-    return {**pod, **changed}
+            option = f"--{name.replace('_', '-')}"
+            conflicts.append(_option_conflict_error(name, given, option, value))
+    return {**pod, **changed}, conflicts
 
 
 def _option_conflict_error(field: str, given: str, option: str, value: str | None) -> Invalid:
