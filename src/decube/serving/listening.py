@@ -1,13 +1,17 @@
-"""Opens the socket of a listener, with an error that names the address."""
+"""Opens the sockets of a listener, with an error that names the address."""
 
 from __future__ import annotations
 
+import errno
 import socket
+
+import structlog
 
 from decube.kit.net.addresses import Address
 from decube.kit.net.ip_families import socket_family_of
 
 BACKLOG = 2048
+_log = structlog.get_logger("decube.api")
 
 
 def listen_on(address: Address) -> socket.socket:
@@ -36,8 +40,39 @@ def listen_on(address: Address) -> socket.socket:
 
 def resolve_address(address: Address) -> Address:
     """Return an address with its host as an IP address. Raises `OSError`."""
+    return _resolve_addresses(address)[0]
+
+
+def listen_on_all(address: Address) -> list[socket.socket]:
+    """Return a listening socket for each IP address of a host, all with the same port.
+
+    A name can have addresses that this machine lacks, such as ::1 without IPv6. Raises like
+    `listen_on` if none is left, or if the port is taken at the first one.
+    """
+    try:
+        candidates = _resolve_addresses(address)
+    except OSError as error:
+        raise _error_with_address(error, address) from error
+    listeners: list[socket.socket] = []
+    errors: list[OSError] = []
+    for candidate in candidates:
+        port = listeners[0].getsockname()[1] if listeners else address.port
+        try:
+            listeners.append(listen_on(Address(candidate.host, port)))
+        except OSError as error:
+            errors.append(error)
+            if error.errno == errno.EADDRINUSE and not listeners:
+                raise
+            if error.errno == errno.EADDRINUSE:
+                _log.warning("another program has an address of the name", error=error.strerror)
+    if not listeners:
+        raise errors[0]
+    return listeners
+
+
+def _resolve_addresses(address: Address) -> list[Address]:
     if address.is_ip:
-        return address
+        return [address]
     try:
         entries = socket.getaddrinfo(
             address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
@@ -47,7 +82,8 @@ def resolve_address(address: Address) -> Address:
         raise socket.gaierror(socket.EAI_NONAME, f"{address.host} is not a host name") from error
     # `localhost` often has both, and clients try IPv4 everywhere.
     entries.sort(key=lambda entry: entry[0] is not socket.AF_INET)
-    return Address(str(entries[0][4][0]), address.port)
+    hosts = dict.fromkeys(str(entry[4][0]) for entry in entries)
+    return [Address(host, address.port) for host in hosts]
 
 
 def _error_with_address(error: OSError, address: Address) -> OSError:

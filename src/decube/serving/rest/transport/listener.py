@@ -24,7 +24,7 @@ from decube.kit.flusher import Flusher
 from decube.kit.net.addresses import Address
 from decube.kit.net.port_budget import DEFAULT_BUDGET, PortBudget
 from decube.kit.net.unix_sockets import bind_private_socket
-from decube.serving.listening import BACKLOG, listen_on
+from decube.serving.listening import BACKLOG, listen_on_all
 from decube.serving.rest.transport.connection import EXCHANGE
 from decube.serving.rest.transport.exchange import Exchange
 
@@ -97,40 +97,47 @@ class ListenerOptions:
 
 
 class HttpListener:
-    """Serves an ASGI application. Call `start`, then `stop` once, on the same event loop."""
+    """Serves an ASGI application. Call `start`, then `stop` once, on the same event loop.
+
+    A host name gets a server of the core, with its own limits, for each of its addresses.
+    """
 
     def __init__(self, app: Callable[..., Awaitable[None]], options: ListenerOptions) -> None:
         self._app = app
         self._options = options
-        self._dispatcher: _Dispatcher | None = None
+        self._dispatchers: list[_Dispatcher] = []
 
     @property
     def connections(self) -> int:
         """The number of open connections."""
-        return self._dispatcher.server.connections() if self._dispatcher else 0
+        return sum(dispatcher.server.connections() for dispatcher in self._dispatchers)
 
     @property
     def handshakes(self) -> int:
         """The number of connections that are in their TLS handshake."""
-        return self._dispatcher.server.handshakes() if self._dispatcher else 0
+        return sum(dispatcher.server.handshakes() for dispatcher in self._dispatchers)
 
     @property
     def usage(self) -> list[tuple[str, int, int, int, int]]:
         """Each share of the budget: its name, bytes, limit, evictions and rejections."""
-        return self._dispatcher.server.usage() if self._dispatcher else []
+        return [share for dispatcher in self._dispatchers for share in dispatcher.server.usage()]
 
     async def start(self) -> Address:
         """Listen and serve; return the actual address. Raises `OSError` if it is not available."""
         options = self._options
         tls = options.certificate.http_tls() if options.certificate else None
-        with (
-            options.inherited_socket or listen_on(options.listen) as listener,
-            self._open_owner_socket() or contextlib.nullcontext() as owner,
-        ):
-            owner_descriptor = owner.fileno() if owner else None
-            server = _native.HttpServer.start(options, listener.fileno(), owner_descriptor, tls)
-            self._dispatcher = _Dispatcher(self._app, server)
-            return Address(options.listen.host, listener.getsockname()[1])
+        inherited = options.inherited_socket
+        listeners = [inherited] if inherited else listen_on_all(options.listen)
+        with contextlib.ExitStack() as sockets:
+            for listener in listeners:
+                sockets.enter_context(listener)
+            owner = self._open_owner_socket()
+            owner_descriptor = sockets.enter_context(owner).fileno() if owner else None
+            for listener in listeners:
+                server = _native.HttpServer.start(options, listener.fileno(), owner_descriptor, tls)
+                self._dispatchers.append(_Dispatcher(self._app, server))
+                owner_descriptor = None
+            return Address(options.listen.host, listeners[0].getsockname()[1])
 
     def _open_owner_socket(self) -> socket.socket | None:
         """Open the owner's Unix socket, or log a warning if the file system has no sockets."""
@@ -148,10 +155,11 @@ class HttpListener:
 
     async def stop(self, timeout_s: float) -> None:
         """Finish running requests for at most `timeout_s`, then close all connections."""
-        dispatcher, self._dispatcher = self._dispatcher, None
-        if dispatcher is None:
+        dispatchers, self._dispatchers = self._dispatchers, []
+        if not dispatchers:
             return
-        await dispatcher.stop(max(timeout_s, _STOP_S_MIN))
+        timeout_s = max(timeout_s, _STOP_S_MIN)
+        await asyncio.gather(*(dispatcher.stop(timeout_s) for dispatcher in dispatchers))
         if (path := self._options.owner_socket) is not None:
             path.unlink(missing_ok=True)
 
