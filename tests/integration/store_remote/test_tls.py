@@ -245,3 +245,19 @@ async def test_a_key_of_another_certificate_is_named(ca: OpensslCa) -> None:
     with pytest.raises(Invalid, match="does not belong") as rejected:
         await connect(f"https://127.0.0.1:{free_port()}", tls)
     assert rejected.value.field == "key_file"
+
+
+async def test_a_machine_without_cas_trusts_the_bundled_ones(
+    endpoint: str, ca: OpensslCa, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """An image without CAs reached an etcd with a public certificate by those of grpcio."""
+    (empty := tmp_path / "empty.pem").touch()
+    monkeypatch.setenv("SSL_CERT_FILE", str(empty))
+    monkeypatch.delenv("GRPC_DEFAULT_SSL_ROOTS_FILE_PATH", raising=False)
+    monkeypatch.setattr("decube.kit.crypto.trust._SYSTEM_BUNDLES", ())
+    certificate, key = ca.issue("client.test")
+    options = TlsOptions(cert_file=certificate, key_file=key, server_name=SERVER_NAME)
+    with pytest.raises(Unavailable):  # Mozilla's CAs are usable, and do not include the test's.
+        await connect(endpoint, options)
+    monkeypatch.setattr("certifi.where", lambda: str(ca.ca_file))
+    await connect(endpoint, options)

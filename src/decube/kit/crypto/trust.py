@@ -41,7 +41,8 @@ def system_ca_file() -> str | None:
     """Return the bundle of the system's CAs, for TLS clients without Python's `ssl`."""
     default = ssl.get_default_verify_paths().cafile
     candidates = (os.environ.get("SSL_CERT_FILE"), *_SYSTEM_BUNDLES, default)
-    return next((path for path in candidates if path and Path(path).is_file()), None)
+    files = (path for path in candidates if path and Path(path).is_file())
+    return next((path for path in files if Path(path).stat().st_size), None)
 
 
 def _has_bundle_of_its_own() -> bool:

@@ -6,6 +6,7 @@ then: after the old certificate has expired, etcd rejects it.
 
 from __future__ import annotations
 
+import logging
 import os
 from contextlib import suppress
 from pathlib import Path
@@ -18,6 +19,9 @@ from decube.kit.files import FileSignature, file_signature
 
 if TYPE_CHECKING:
     from decube.store.remote.options import TlsOptions
+
+_log = logging.getLogger("decube.store")
+"""Not structlog's, which would write to the stdout of commands and of users' programs."""
 
 
 class ConnectionCertificates:
@@ -60,12 +64,15 @@ class ConnectionCertificates:
 
 
 def _default_ca_file() -> Path:
-    """Return the CAs that gRPC's standard variable names, or else the system's."""
+    """Return the CAs that gRPC's standard variable names, or else the system's or Mozilla's."""
     from decube.kit.crypto.trust import system_ca_file  # noqa: PLC0415 - imports ssl
 
     path = os.environ.get("GRPC_DEFAULT_SSL_ROOTS_FILE_PATH") or system_ca_file()
     if path is None:
-        raise Invalid("this machine has no trusted CAs: set ca_file", field="ca_file")
+        import certifi  # noqa: PLC0415 - rarely needed
+
+        path = certifi.where()
+        _log.warning("this machine has no CAs, so Mozilla's verify etcd: set ca_file to choose")
     return Path(path)
 
 
