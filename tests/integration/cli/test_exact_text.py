@@ -50,19 +50,21 @@ def test_leases_are_listed_by_the_exact_holder_and_name(cli: Cli) -> None:
     printed(cli, "leases", "create", "a ")
     (lease,) = printed(cli, "leases", "list", "--holder=a ")["leases"]
     assert lease["holder"] == "a "
-    assert printed(cli, "leases", "list", "--name=first ")["leases"] == []
+    (lease,) = printed(cli, "leases", "list", "--name=first ")["leases"]
+    assert lease["name"] == "first"
 
 
-def test_runs_are_listed_by_the_exact_job(cli: Cli) -> None:
+def test_a_padded_job_without_runs_of_its_own_is_trimmed(cli: Cli) -> None:
     printed(cli, "jobs", "create", "-f", "-", typed="{name: listed, command: [id]}")
     printed(cli, "jobs", "run", "listed")
     assert "listed" in cli("jobs", "runs", "--job=listed").stdout
-    assert cli("jobs", "runs", "--job=listed ", "-o", "name").stdout == ""
+    assert "listed" in cli("jobs", "runs", "--job=listed ").stdout
 
 
 def test_a_namespace_with_a_space_is_not_the_one_without(cli: Cli) -> None:
     """The pod of the other namespace was deleted."""
     printed(cli, "pods", "create", "web", "-n", "shop")
+    assert cli("pods", "get", "web", "-n", "shop ").returncode == 0
     assert "starts or ends with a space" in cli("pods", "delete", "web", "-n", "shop ").stderr
     assert printed(cli, "pods", "get", "web", "-n", "shop")["name"] == "web"
 

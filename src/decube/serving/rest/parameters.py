@@ -6,7 +6,7 @@ A handler declares a parameter in its signature, with `Annotated`:
 
 The type is `str`, `int` (not negative) or `bool`; add `| None` to detect an absent parameter. An
 unknown or repeated query parameter is rejected. Text arrives as it was sent. Spaces are ignored
-only around a number, a boolean, or a value that declares `strip` or `parse`.
+only around a number, a boolean, or a value that declares `strip` or `parse`; see also `padding`.
 """
 
 from __future__ import annotations

@@ -40,6 +40,7 @@ import msgspec
 
 from decube.kit.errors import require
 from decube.serving.rest.bodies import BodyReader
+from decube.serving.rest.padding import WARNING, has_exact_match, trimmed_arguments
 from decube.serving.rest.parameters import (
     Parameter,
     ParsedQuery,
@@ -110,6 +111,8 @@ class Route:
     """Whether the OpenAPI document contains the route."""
     ignores_query: bool = False
     """Whether to skip parsing the query string, so that any parameter is accepted."""
+    is_match: Callable[[Any], object] | None = None
+    """For a read: whether its result has anything. If not, see `padding`."""
 
     @property
     def template(self) -> str:
@@ -171,13 +174,13 @@ class HandlerSignature:
             if keyword not in fixed_arguments
         ]
         self._path_keywords: dict[str, str] = {}
-        self._query_keywords: dict[str, str] = {}
+        self.query_keywords: dict[str, str] = {}
         self._query_parsers: dict[str, Callable[[str], object]] = {}
         for argument in self.arguments:
             if isinstance(argument.parameter, Path):
                 self._path_keywords[argument.name] = argument.keyword
             else:
-                self._query_keywords[argument.name] = argument.keyword
+                self.query_keywords[argument.name] = argument.keyword
                 self._query_parsers[argument.name] = argument.parse
 
     def query_of(self, scope: Scope) -> ParsedQuery:
@@ -198,7 +201,7 @@ class HandlerSignature:
         for name, keyword in self._path_keywords.items():
             arguments[keyword] = scope["path_params"][name]
         for name, value in self.query_of(scope).validated().items():
-            arguments[self._query_keywords[name]] = value
+            arguments[self.query_keywords[name]] = value
         if self.body_type is bytes:
             arguments["body"] = body
         elif self._body_reader is not None:
@@ -226,10 +229,23 @@ class Endpoint:
 
     async def handle(self, scope: Scope, body: bytes = b"") -> ASGIApp:
         """Parse a request, call the handler, and return its response."""
-        result = await self.handler(**await self.signature.parse(scope, body))
-        if isinstance(result, msgspec.Struct):
-            return json_response(self.route.status, result)
-        return result
+        arguments = await self.signature.parse(scope, body)
+        is_padded = self.route.is_match is not None and await self._trim_unless_found(arguments)
+        result = await self.handler(**arguments)
+        if not isinstance(result, msgspec.Struct):
+            return result
+        if is_padded:
+            return json_response(self.route.status, result, WARNING)
+        return json_response(self.route.status, result)
+
+    async def _trim_unless_found(self, arguments: dict[str, object]) -> bool:
+        """Remove the spaces around query values that match nothing; return whether there were."""
+        trimmed = trimmed_arguments(arguments, self.signature.query_keywords.values())
+        is_match = self.route.is_match or bool
+        if not trimmed or await has_exact_match(self.handler, arguments, is_match):
+            return False
+        arguments.update(trimmed)
+        return True
 
 
 class RestRoutes:

@@ -40,6 +40,7 @@ _BINDING_EXAMPLE: Final = {
 }
 
 PolicyNamespace = Annotated[str, Query("The namespace.")]
+ReadNamespace = Annotated[str, Query("The namespace.", strip=True)]
 NamespaceFilter = Annotated[str, Query("The namespace; `*` lists all.", strip=True)]
 RoleName = Annotated[
     str,
@@ -99,7 +100,7 @@ class _PolicyRoutes:
         page = await self._policies.list(self._kind.resource, selected, continue_token)
         return PolicyList([policy_of(self._kind, item) for item in page.items], page.continue_token)
 
-    async def get_policy(self, name: str, namespace: PolicyNamespace = "") -> Policy:
+    async def get_policy(self, name: str, namespace: ReadNamespace = "") -> Policy:
         """Read a role or binding."""
         stored = await self._policies.get(self._kind.resource, self._with_default(namespace), name)
         return policy_of(self._kind, stored)

@@ -89,7 +89,12 @@ class KeyRoutes:
         self._keys = keys
         self._guard = guard
 
-    @get("/api/v1/keys", needs("list", "keys"), errors=(410, *STORE_ERRORS))
+    @get(
+        "/api/v1/keys",
+        needs("list", "keys"),
+        errors=(410, *STORE_ERRORS),
+        is_match=lambda page: page.keys,
+    )
     async def list_keys(
         self,
         scope: Scope,
@@ -115,7 +120,7 @@ class KeyRoutes:
         token = page.last.replace(" ", r"\x20")  # Spaces around a token are ignored.
         return KeyList(keys=keys, revision=page.revision, continue_token=token)
 
-    @get("/api/v1/key", needs("get", "keys"), errors=(404, 410, *STORE_ERRORS))
+    @get("/api/v1/key", needs("get", "keys"), errors=(404, 410, *STORE_ERRORS), is_match=bool)
     async def get_key(self, scope: Scope, key: Key = "", revision: Revision = 0) -> KeyFound:
         """Read a key.
 

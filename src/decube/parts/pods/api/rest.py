@@ -66,6 +66,14 @@ PodNamespace = Annotated[
     str,
     Query(f"The pod's namespace; empty means `{NAMESPACE_DEFAULT}`.", schema=_NAMESPACE_SCHEMA),
 ]
+ReadNamespace = Annotated[
+    str,
+    Query(
+        f"The pod's namespace; empty means `{NAMESPACE_DEFAULT}`.",
+        schema=_NAMESPACE_SCHEMA,
+        strip=True,
+    ),
+]
 NamespaceFilter = Annotated[
     str,
     Query(
@@ -208,7 +216,7 @@ class PodRoutes:
         self,
         name: PodName,
         *,
-        namespace: PodNamespace = NAMESPACE_DEFAULT,
+        namespace: ReadNamespace = NAMESPACE_DEFAULT,
         local: LocalRead = False,
     ) -> ASGIApp:
         """Read a pod."""

@@ -172,7 +172,9 @@ class RunRoutes:
         self._dispatcher = services.dispatcher
         self._streams = streams
 
-    @get("/api/v1/runs", needs("list", "runs"), errors=STORE_ERRORS)
+    @get(
+        "/api/v1/runs", needs("list", "runs"), errors=STORE_ERRORS, is_match=lambda page: page.runs
+    )
     async def list_runs(
         self,
         *,
