@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 import yaml
+from cryptography.hazmat.primitives.asymmetric.ed448 import Ed448PrivateKey
+from tests.support.access.certificates import Pair, TestCa, self_signed
 from tests.support.cli import InnerCli
 from tools.servers import DECUBE
 
@@ -88,6 +90,23 @@ def test_config_check_accepts_the_output_of_config_default(cli: InnerCli, tmp_pa
     schema = json.loads(cli("config", "schema").stdout)
     assert schema["title"] == "DeCube configuration"
     assert schema["description"].startswith("The configuration file of decube up.")
+
+
+def test_config_check_names_an_unsupported_key(cli: InnerCli, tmp_path: Path) -> None:
+    """Only the restart after an upgrade showed it."""
+    old, good = self_signed(tmp_path, Ed448PrivateKey.generate()), TestCa(tmp_path).issue("server")
+
+    def check(pair: Pair, *more: str) -> subprocess.CompletedProcess[str]:
+        settings = ("tls_enabled=true", f"cert_file={pair.cert_file}", f"key_file={pair.key_file}")
+        return cli("config", "check", *(f"--set=security.{text}" for text in (*settings, *more)))
+
+    rejected = check(old)
+    assert rejected.returncode == 2
+    assert f"security.key_file: {old.key_file}" in rejected.stderr
+    assert "Ed448" in rejected.stderr
+    warned = check(good, f"ca_file={old.cert_file}")
+    assert (warned.returncode, "has an Ed448 key" in warned.stdout) == (0, True)
+    assert check(Pair(tmp_path / "elsewhere.pem", tmp_path / "elsewhere.key")).returncode == 0
 
 
 def test_config_check_reports_errors_with_file_and_line(cli: InnerCli, tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519
+from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519
 from cryptography.x509.oid import NameOID
 
 from decube.config.listeners import ConfiguredFile, ListenerTls
@@ -68,7 +68,8 @@ class TestCa:
 
 
 def self_signed(
-    directory: Path, key: ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
+    directory: Path,
+    key: ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey | ed448.Ed448PrivateKey,
 ) -> Pair:
     """Make a certificate like `openssl req -x509`: for localhost, and marked as a CA."""
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "self")])

@@ -12,6 +12,7 @@ from decube.cli.terminal.table import print_table
 from decube.config import describe
 from decube.config.sections.jobs import JobsSettings
 from decube.config.sections.snapshot import SnapshotSettings
+from decube.config.settings import Settings
 from decube.config.warnings import collect_config_warnings
 
 app = App(name="config", help="Show, check and explain the settings.")
@@ -55,6 +56,7 @@ def check(
 
     Some problems only appear when the server starts: with addresses, certificates,
     the data directory, the log file, or the connection to a snapshot location.
+    An unsupported type of key is found if its files are readable.
 
     For example:
 
@@ -64,12 +66,22 @@ def check(
     _validate_snapshot_settings(loaded.settings.snapshot)
     _validate_log_location(loaded.settings.jobs)
     warnings = [str(warning) for warning in collect_config_warnings(loaded)]
+    warnings += _validate_keys(loaded.settings)
     if output != "table":
         print_object({"valid": True, "warnings": warnings}, output)
         return
     print("the configuration is fine")
     for warning in warnings:
         print(f"warning: {warning}")
+
+
+def _validate_keys(settings: Settings) -> list[str]:
+    """Reject a type of key that the ports do not support, and return warnings."""
+    if not settings.security.tls_enabled:
+        return []
+    from decube.serving.supported_keys import check_supported_keys
+
+    return check_supported_keys(settings)
 
 
 def _validate_log_location(settings: JobsSettings) -> None:

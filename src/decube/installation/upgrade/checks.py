@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.installation.components import list_components
+from decube.installation.configuration import resolve_settings
 from decube.installation.layout import UNITS
 from decube.installation.services import render_units
 from decube.installation.upgrade.health import find_problem, responding_server
@@ -20,6 +21,7 @@ from decube.installation.versions import SKEW_POLICY, is_older, may_be_mixed
 from decube.kit.errors import Conflict, DecubeError, Exhausted, Invalid, Unavailable
 from decube.kit.files import PARTIAL
 from decube.kit.release import read_manifest, user_environment
+from decube.serving.supported_keys import check_supported_keys
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -35,6 +37,8 @@ _FORCE: Final = "--force upgrades anyway"
 
 def describe_own_release(layout: Layout, installation: Installation) -> dict[str, object]:
     """Return what `describe_release` reads. Raises `Invalid` for a rejected configuration."""
+    if "server" in installation.roles:
+        check_supported_keys(resolve_settings(layout, installation, {}).settings)
     return {"units": render_units(layout, installation)}
 
 
