@@ -306,7 +306,7 @@ class Objects(Generic[T]):
             uid=Uid(self._ids.uid()),
             generation=1,
             creation_timestamp=now,
-            update_timestamp="" if self._kind.api else now,  # Kubernetes has no such field.
+            update_timestamp=now,
             deletion_timestamp=None,
             resource_version=NOT_STORED,
         )
@@ -324,7 +324,7 @@ class Objects(Generic[T]):
             uid=old.uid,
             generation=old.generation + (changed.spec != current.spec),
             creation_timestamp=old.creation_timestamp,
-            update_timestamp="" if self._kind.api else self._current_timestamp(),
+            update_timestamp=self._current_timestamp(),
             deletion_timestamp=old.deletion_timestamp,
             create_version=old.create_version,
         )

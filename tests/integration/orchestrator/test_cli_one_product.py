@@ -243,3 +243,21 @@ def test_can_i_agrees_with_the_authorization_of_requests(cli: InnerCli) -> None:
     question = ("access", "can-i", "--as", "system:serviceaccount:shop:web", "-n", "default")
     assert cli(*question, "list", "pods").stdout.startswith("yes")
     assert cli(*question, "create", "snapshots").stdout.startswith("no")
+
+
+@pytest.mark.parametrize("write", ["replace", "apply", "apply --server-side --force-conflicts"])
+def test_a_binding_of_the_rest_api_has_its_update_timestamp(
+    server: Orchestrator, cli: InnerCli, write: str
+) -> None:
+    """Scripts read the field, and strict validation rejected what the API itself had sent."""
+    user = f"user-{len(write)}"
+    assert cli("access", "grant", "view", "--user", user, "-n", "default").returncode == 0
+    listed = json.loads(server.kubectl("get", "rolebindings", "-o", "json"))["items"]
+    (binding,) = (item for item in listed if user in str(item["subjects"]))
+    name, updated = binding["metadata"]["name"], binding["metadata"]["updateTimestamp"]
+    assert updated in server.kubectl(
+        "get", "rolebinding", name, "-o", "jsonpath={.metadata.updateTimestamp}"
+    )
+    binding["metadata"]["labels"] = {"by": user}
+    server.kubectl(*write.split(), "--validate=strict", "-f", "-", given=json.dumps(binding))
+    assert name in server.kubectl("get", "rolebindings", "-l", f"by={user}")

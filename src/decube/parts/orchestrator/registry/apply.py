@@ -31,6 +31,7 @@ from decube.parts.orchestrator.registry.patches.managed.apply import (
 from decube.parts.orchestrator.registry.patches.managed.entries import UPDATE, ManagedEntry
 from decube.parts.orchestrator.registry.patches.managed.field_sets import format_paths
 from decube.parts.orchestrator.registry.scale import to_scale_subresource, with_replicas
+from decube.parts.orchestrator.registry.storage.rows import without_update_timestamp
 from decube.parts.orchestrator.registry.strategies.core.nodes import with_not_ready_taint
 
 if TYPE_CHECKING:
@@ -66,6 +67,7 @@ async def server_side_apply(  # noqa: PLR0913 - the parts of a request
     write. Raises `StatusError`.
     """
     _validate_apply_configuration(kind, config)
+    config = without_update_timestamp(kind, config)
     options = msgspec.structs.replace(options, is_applied=True)
     now, schema = registry.current_timestamp, None
     if kind.has_conversion_webhook and registry.converter is not None:

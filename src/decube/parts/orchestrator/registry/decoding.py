@@ -13,6 +13,7 @@ from decube.parts.orchestrator.model.schema.decoder import (
 from decube.parts.orchestrator.model.schema.types import go_struct_name_of_kind
 from decube.parts.orchestrator.model.schema.values import JsonUnmarshalError
 from decube.parts.orchestrator.registry.custom.compiled_schema import get_compiled_schema
+from decube.parts.orchestrator.registry.storage.rows import without_update_timestamp
 from decube.parts.orchestrator.validation.decoding import (
     decode_and_list_unknown_fields,
     strict_decoding_error,
@@ -28,7 +29,7 @@ def decode_request_object(
     kind: ResourceKind, sent: Object, options: WriteOptions, stored: Object | None = None
 ) -> Object:
     """Decode a request's object against the schema of its kind. Raises `StatusError`."""
-    custom = kind.custom
+    sent, custom = without_update_timestamp(kind, sent), kind.custom
     decode_custom = None if custom is None else get_compiled_schema(custom).prune_and_default
     try:
         decoded, problems = decode_and_list_unknown_fields(kind, sent, stored, decode_custom)

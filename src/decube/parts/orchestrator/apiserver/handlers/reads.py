@@ -35,7 +35,7 @@ from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_
 from decube.parts.orchestrator.registry.storage.list_items import encode_metadata_only_list_items
 from decube.parts.orchestrator.registry.storage.listing import ListIterator, ListParameters
 from decube.parts.orchestrator.registry.storage.rows import (
-    decode_stored_object,
+    decode_for_response,
     encode_for_storage,
     stored_object_to_response_json,
 )
@@ -111,7 +111,7 @@ class ReadHandler:
                     weight, stored_object_to_response_json, kind, row.value, row.mod_revision
                 ),
             )
-        obj = await offload(weight, decode_stored_object, kind, row.value, row.mod_revision)
+        obj = await offload(weight, decode_for_response, kind, row.value, row.mod_revision)
         if representation == "PartialObjectMetadata":
             return json_response(partial_object_metadata(obj))
         version = {"resourceVersion": obj["metadata"]["resourceVersion"]}

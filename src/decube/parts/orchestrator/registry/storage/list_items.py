@@ -13,7 +13,7 @@ import msgspec
 from decube.objects.cache_compression import packed_values
 from decube.parts.orchestrator.model.schema.json_values import join_list_items
 from decube.parts.orchestrator.registry.storage.rows import (
-    decode_stored_object,
+    decode_for_response,
     stored_object_to_response_json,
     type_meta_json_prefix,
 )
@@ -48,7 +48,7 @@ def encode_list_items(
         )
 
     def convert(row: KeyValue) -> bytes:
-        item = decode_stored_object(kind, row.value, row.mod_revision)
+        item = decode_for_response(kind, row.value, row.mod_revision)
         if not has_type_meta:
             del item["kind"], item["apiVersion"]
         return msgspec.json.encode(item)
@@ -63,7 +63,7 @@ def encode_metadata_only_list_items(
     """Encode metadata-only LIST items, replacing `%b` in `template` with each one's `metadata`."""
 
     def convert(row: KeyValue) -> bytes:
-        item = decode_stored_object(kind, row.value, row.mod_revision)
+        item = decode_for_response(kind, row.value, row.mod_revision)
         return template % msgspec.json.encode(item["metadata"])
 
     before, _, after = template.partition(b"%b")

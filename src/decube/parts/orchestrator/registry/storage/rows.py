@@ -39,6 +39,7 @@ if TYPE_CHECKING:
 
 _KINDS_MAX: Final = 1024
 _BYTES_MAX: Final = 1536 * 1024
+_UPDATE_TIMESTAMP: Final = "updateTimestamp"
 _ENCODER: Final = msgspec.json.Encoder()
 _SORTING_ENCODER: Final = msgspec.json.Encoder(order="sorted")
 _DECODER: Final = msgspec.json.Decoder()
@@ -129,7 +130,30 @@ def stored_object_to_response_json(kind: ResourceKind, value: bytes, revision: i
         kind.custom is None or _can_serve_without_defaulting(kind.custom, value)
     ):
         return b'%b"resourceVersion":"%d",%b' % (prefix, revision, value[len(prefix) :])
-    return _ENCODER.encode(decode_stored_object(kind, value, revision))
+    return _ENCODER.encode(decode_for_response(kind, value, revision))
+
+
+def decode_for_response(kind: ResourceKind, value: bytes, revision: int) -> Object:
+    """Like `decode_stored_object`, but a role or binding keeps its `updateTimestamp`.
+
+    DeCube's REST API writes that field, and clients of earlier releases read it. Patches and
+    validation never see it, because Kubernetes' schema lacks it.
+    """
+    item = cast("Object", decode_stored_object(kind, value, revision))
+    if kind.group == CLUSTER_ROLES.group and (
+        updated := _DECODER.decode(value)["metadata"].get(_UPDATE_TIMESTAMP)
+    ):
+        item["metadata"][_UPDATE_TIMESTAMP] = updated
+    return item
+
+
+def without_update_timestamp(kind: ResourceKind, sent: Object) -> Object:
+    """Return a client's object without the field that `decode_for_response` has added."""
+    metadata = sent.get("metadata")
+    if kind.group != CLUSTER_ROLES.group or not isinstance(metadata, dict):
+        return sent
+    kept = {name: value for name, value in metadata.items() if name != _UPDATE_TIMESTAMP}
+    return {**sent, "metadata": kept}
 
 
 def decode_stored_object(
@@ -159,7 +183,7 @@ def decode_stored_object(
 
 def _convert_rest_api_metadata(metadata: Object) -> None:
     """Give Kubernetes' fields to a role or binding that DeCube's REST API may have written."""
-    metadata.pop("updateTimestamp", None)  # of a9347073
+    metadata.pop(_UPDATE_TIMESTAMP, None)
     if "deletionTimestamp" in metadata:
         metadata.setdefault("deletionGracePeriodSeconds", 0)
 
