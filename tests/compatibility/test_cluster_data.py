@@ -44,8 +44,6 @@ def check(server: Orchestrator, written: dict[str, Any]) -> None:
     found = state(server, tokens["ada"])
     (bundle,) = (item["data"] for item in found["objects"] if "ca.crt" in item.get("data", {}))
     bundle["ca.crt"] = bundle["ca.crt"][: len(found["authority"])]  # The kubelets' CA follows.
-    (binding,) = (item for item in written["state"]["objects"] if item["kind"] == "RoleBinding")
-    del binding["metadata"]["updateTimestamp"]  # Kubernetes has no such field, and `apply` failed.
     assert as_released(found, written["state"], *CHANGING_FIELDS) == written["state"]
     check_use(server, written)
 
@@ -96,6 +94,33 @@ def test_a_snapshot_is_restored_on_a_new_machine_with_the_key_files(tmp_path: Pa
     assert not (data / "etcd").exists()
     keys = [f"--secret-file={lost / name}" for name in ("jobs.key", "kubernetes/secret.key")]
     subprocess.run([*restore, *keys], check=True)
+    (lost / "job-logs").rename(data / "job-logs")
+    with server_in(tmp_path, "log") as server:
+        server.ensure_started()
+        check(server, written)
+
+
+@pytest.mark.parametrize("is_upgraded", [False, True])
+def test_a_restore_finds_the_key_files_in_the_new_data_directory(
+    tmp_path: Path, *, is_upgraded: bool
+) -> None:
+    """They and a snapshot were a full backup, but the directory then counted as not empty."""
+    written = unpack(tmp_path / "lost", "log")
+    lost, data = tmp_path / "lost" / "data", tmp_path / "data"
+    if is_upgraded:
+        with server_in(tmp_path / "lost", "log") as server:
+            server.ensure_started()
+            decube(server, written["tokens"]["ada"], "snapshots", "create")
+    backups = (lost / "snapshots").rename(tmp_path / "snapshots")
+    (data / "kubernetes").mkdir(parents=True)
+    names = ("jobs.key", "kubernetes/secret.key")
+    keys = {(lost / name).rename(data / name) for name in names}
+    contents = {file: file.read_bytes() for file in keys}
+    restore = [DECUBE, "snapshots", "restore", "--from", backups, "--data-dir", data]
+    subprocess.run([*restore, "--dry-run"], check=True)
+    assert set(data.rglob("*")) == {*keys, data / "kubernetes"}
+    subprocess.run(restore, check=True)
+    assert {file: file.read_bytes() for file in keys} == contents
     (lost / "job-logs").rename(data / "job-logs")
     with server_in(tmp_path, "log") as server:
         server.ensure_started()

@@ -174,7 +174,7 @@ async def open_application(
     tasks = [task for part in parts for task in part.background_tasks()]
     tasks += _process_tasks(node, certificates, orchestrator, metrics, data_directory)
     tasks += _store_tasks(node, backend, dependencies, orchestrator, directory)
-    tasks += [Task("access", access.run), Task("keyring", keys.run)]
+    tasks += [Task("access", access.run), Task("keyring", keys.run), Task("secret", keys.hand_over)]
     return Application(parts, tuple(tasks), access)
 
 

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.keyring import row as rows
+from decube.keyring.handover import SecretHandover
 from decube.keyring.keys import SecretMissing
 from decube.keyring.secret_file import CONFIRM_HINT
 from decube.keyring.service import Keyring, KeyringOptions
@@ -26,7 +27,7 @@ from decube.model.reserved_keys import SIGNING_KEYS_PREFIX
 from decube.store.types import Delete, KeyRange, Revision, Txn, TxnResult, WatchRequest
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncIterator, Awaitable, Callable
     from pathlib import Path
 
     from decube.config.settings import Settings
@@ -72,6 +73,7 @@ class ServerKeyring:
             with_first_identity=(Delete(KeyRange.prefix(SIGNING_KEYS_PREFIX)),),
         )
         self.keyring = Keyring(backend.own, self._write_keyring, self._sources, options)
+        self._handover = _create_handover(settings, backend, self._sources)
 
     def problem(self) -> str:
         """Return why this server's secret does not match the store, or ""."""
@@ -86,7 +88,9 @@ class ServerKeyring:
                 await self._wait_for_primary(self._backend.replication)
             else:
                 await self._check_snapshot_location()
-            await self.keyring.apply()
+                if self._handover is not None:
+                    await self._handover.offer()
+            await self._unlock(self.keyring.apply)
         except SecretMissing as error:
             raise _to_start_failure(error) from error
         except Exhausted as error:
@@ -97,6 +101,18 @@ class ServerKeyring:
                 raise
             hint = "a file with one line of 32 or more random characters is a secret"
             raise StartFailure(error.message, ExitCode.CERTIFICATE_UNUSABLE, hint=hint) from error
+
+    async def _unlock(self, reconcile: Callable[[], Awaitable[None]]) -> None:
+        """Reconcile the keyring. A server that never had its keys may ask for the secret."""
+        try:
+            await reconcile()
+        except SecretMissing as error:
+            is_new = not self.keyring.stored and await rows.read_keyring_row(
+                self._backend.own, serializable=True
+            )
+            if not (is_new and self._handover and await self._handover.ask(error.needed)):
+                raise
+            await reconcile()
 
     @asynccontextmanager
     async def promoting(self) -> AsyncIterator[None]:
@@ -124,6 +140,12 @@ class ServerKeyring:
                 # Also while a snapshot replaces the data. Other parts report a broken store.
                 await _CLOCK.sleep(_INTERVAL_S)
 
+    async def hand_over(self) -> None:
+        """Give the secret to the other servers after an upgrade from key files, until cancelled."""
+        if self._handover is not None:
+            await self._handover.serve()
+        await asyncio.Event().wait()
+
     async def _wait_for_change(self, event: asyncio.Future[object]) -> None:
         """Wait for the next watch event, or until a secret file has changed."""
         try:
@@ -137,7 +159,7 @@ class ServerKeyring:
     async def _refresh_keyring(self) -> None:
         try:
             await self._share_secrets()
-            await self.keyring.refresh()
+            await self._unlock(self.keyring.refresh)
         except SecretMissing as error:
             if self._backend.is_standby() and not self.keyring.stored:
                 raise _to_start_failure(error) from error
@@ -249,6 +271,17 @@ class ServerKeyring:
                 manifest = (await SnapshotIndex(location).newest()).manifest
                 return manifest.keyring.secret_id if manifest and manifest.keyring else ""
         return ""
+
+
+def _create_handover(
+    settings: Settings, backend: Backend, sources: SecretSources
+) -> SecretHandover | None:
+    """Return None for a server without peers, or whose store everybody may write."""
+    kind = settings.store.backend
+    has_peers = kind in ("etcd", "tikv") or backend.replication is not None
+    if not has_peers or settings.access.insecure_open_routes:
+        return None
+    return SecretHandover(backend.store, backend.own, sources, has_own_port=kind != "etcd")
 
 
 def _to_start_failure(error: SecretMissing) -> StartFailure:

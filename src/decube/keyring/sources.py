@@ -147,6 +147,15 @@ class SecretSources:
         return [self._identity_setting, *files] if self._identity_setting else files
 
 
+def find_key_files(data_directory: Path) -> list[Path]:
+    """Return the files with the cluster secret and with keys that a data directory has."""
+    identity = data_directory / IDENTITY_FILE
+    files = [data_directory / SECRET_FILE, data_directory / JOBS_FILE]
+    with suppress(OSError):
+        files += sorted(identity.parent.glob(f"{identity.name}*"))
+    return [file for file in files if file.suffix != PARTIAL and _file_exists(file)]
+
+
 def confirm_recorded_secret(listed: SecretLines, data_directory: Path) -> SecretLines:
     """Confirm the line that the server has found to be its secret."""
     if listed.unconfirmed:

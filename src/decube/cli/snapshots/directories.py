@@ -16,6 +16,7 @@ from decube.config.settings import Settings
 from decube.config.store_directories import log_directories
 from decube.daemon.backends.stores import embedded_options, open_embedded
 from decube.daemon.data_directory import UNFINISHED_RESTORE_MARKER, choose_path, list_entries
+from decube.keyring.sources import find_key_files
 from decube.kit.errors import (
     DISK_FULL_ERRNOS,
     Conflict,
@@ -37,10 +38,14 @@ if TYPE_CHECKING:
 
 
 class RestoreTarget(NamedTuple):
-    """A new data directory. `settings` are the defaults, except for the store's directories."""
+    """A new data directory. `settings` are the defaults, except for the store's directories.
+
+    `key_files` were put there for the restore, and stay whatever its result.
+    """
 
     directory: Path
     settings: Settings
+    key_files: tuple[Path, ...] = ()
 
     def store_options(self) -> EmbeddedOptions:
         """Return the options for creating the store."""
@@ -55,19 +60,20 @@ class RestoreTarget(NamedTuple):
 def creating_target(options: OfflineOptions) -> Iterator[RestoreTarget]:
     """Create the empty directories of a restore, and clean them up after an error or a dry run.
 
-    Raises `Conflict` if one has files.
+    Raises `Conflict` if one has other files than `key_files`.
     """
-    target = _select_target(options)
+    target = select_target(options)
     # Sorted, so that a parent is checked before its child is created.
     paths = sorted({target.directory, *log_directories(target.settings, target.directory)})
+    kept = [*paths, *target.key_files, *(file.parent for file in target.key_files)]
     with (
         _interrupted_by_termination(),
         contextlib.ExitStack() as cleanup,
         contextlib.ExitStack() as ownership,
     ):
         for path in paths:
-            is_new = _ensure_empty_directory(path, paths)
-            cleanup.callback(_clean_up_directory, path, paths, is_new=is_new)
+            is_new = _ensure_empty_directory(path, kept)
+            cleanup.callback(_clean_up_directory, path, kept, is_new=is_new)
             if is_new and os.geteuid() == 0 and target.directory.exists():
                 owner = target.directory.stat()
                 os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
@@ -95,6 +101,13 @@ def _interrupted_by_termination() -> Iterator[None]:
         yield
 
 
+def select_target(options: OfflineOptions) -> RestoreTarget:
+    """Return the new data directory. Without `--secret-file` it may have the key files."""
+    target = _select_target(options)
+    files = () if options.secret_file else find_key_files(target.directory)
+    return target._replace(key_files=tuple(files))
+
+
 def _select_target(options: OfflineOptions) -> RestoreTarget:
     """Return the directories that `decube up` uses with the same `--data-dir` or `--config`."""
     defaults = Settings()
@@ -120,7 +133,9 @@ def _ensure_empty_directory(directory: Path, targets: list[Path]) -> bool:
     try:
         is_new = not directory.exists()
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        entry = next((path for path in list_entries(directory) if path not in targets), None)
+        folders = {file.parent for file in find_key_files(directory) if file in targets}
+        entries = (path for folder in {directory, *folders} for path in list_entries(folder))
+        entry = next((path for path in entries if path not in targets), None)
     except OSError as error:
         message = f"cannot use the data directory {directory}: {system_reason(error)}"
         if error.errno in DISK_FULL_ERRNOS:

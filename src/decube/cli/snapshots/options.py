@@ -60,7 +60,8 @@ class OfflineOptions:
             negative=(),
             help="A file with the cluster secret, which Secrets and secrets of jobs need; or "
             "secret.key or jobs.key of an earlier version. Can be repeated. Default: "
-            "DECUBE_CLUSTER_SECRET or DECUBE_CLUSTER_SECRET_FILE.",
+            "DECUBE_CLUSTER_SECRET or DECUBE_CLUSTER_SECRET_FILE, and such files in the new data "
+            "directory.",
             group=_GROUP,
         ),
     ] = ()

@@ -1,8 +1,9 @@
 """The cluster secret in a restore without a server.
 
 It comes from the variables of the settings, and from `--secret-file`. Without that option it also
-comes from the old data directory, if the snapshots or the log are still in it. A new data directory
-gets the secret or the key files that its data needs, so that a server starts on it as it is.
+comes from the key files that settings name, and from those in the new data directory, or else in
+the old one if the snapshots or the log are still in it. A new data directory gets the secret or the
+key files that its data needs, so that a server starts on it as it is.
 """
 
 from __future__ import annotations
@@ -14,6 +15,8 @@ from functools import reduce
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.cli.server.start import load_settings
+from decube.cli.snapshots.directories import select_target
 from decube.cli.terminal.errors import report
 from decube.config.load import load
 from decube.keyring import row as rows
@@ -66,8 +69,9 @@ class RestoreSecret:
         self._groups = [_read_secrets_from_environment()]
         # A drill must not succeed with a wrong file because the right one is nearby.
         self._supplied = self._read_secret_files(
-            list(options.secret_file or _find_old_key_files(options))
+            list(options.secret_file or _find_key_files(options))
         )
+        self._is_dry_run = options.dry_run
 
     def check_manifest(self, manifest: Manifest) -> None:
         """Check that the cluster secret named in a snapshot's manifest was supplied."""
@@ -110,11 +114,15 @@ class RestoreSecret:
         if unlocked.secret:
             result |= _report_undone_rotation(unlocked, listed, newest)
             listed = listed.after(unlocked.secret)
+        if self._is_dry_run:
+            return result
+        if file in target.key_files:
+            listed = listed.followed_by(sources.read_secret_lines(file))
         try:
             if unlocked.secret or self._lost_ids:
                 sources.write_secrets(file, listed)
             if not unlocked.secret:
-                _write_key_files(directory, unlocked.keys)
+                _write_key_files(directory, _keys_without_file(unlocked.keys, target))
         except OSError as error:
             raise Unavailable(f"cannot write to {directory}: {system_reason(error)}") from error
         return result
@@ -219,6 +227,30 @@ def _read_secrets_from_environment() -> SecretLines:
     return sources.configured_secrets(load(file=None, environment=environment).settings.cluster)
 
 
+def _find_key_files(options: OfflineOptions) -> list[Path]:
+    """Return the files that a server would read, or else those of the old data directory."""
+    names = ("DECUBE_ORCHESTRATOR_SECRET_KEY_FILE", "DECUBE_JOBS_SECRET_KEY_FILE")
+    named = [os.environ.get(name, "") for name in names]
+    if options.config:
+        settings = load_settings(options.config, None)
+        named = [settings.orchestrator.secret_key_file, settings.jobs.secret_key_file]
+        named.append(settings.cluster.secret_file)
+    files = [expand_home(Path(name)) for name in named if name]
+    prepared = () if options.to_endpoint else select_target(options).key_files
+    return [*filter(_is_readable, files), *(prepared or _find_old_key_files(options))]
+
+
+def _is_readable(file: Path) -> bool:
+    return os.access(file, os.R_OK) and file.stat().st_size > 0
+
+
+def _keys_without_file(keys: Keys, target: RestoreTarget) -> Keys:
+    """Leave out the keys whose files the new data directory has: these are never replaced."""
+    has_jobs = target.directory / sources.JOBS_FILE in target.key_files
+    has_identity = any(file.parent != target.directory for file in target.key_files)
+    return Keys(() if has_identity else keys.kubernetes, () if has_jobs else keys.jobs)
+
+
 def _find_old_key_files(options: OfflineOptions) -> Iterator[Path]:
     """Return the key files of the old data directory, if the snapshots or the log are in it."""
     directories = [options.log_dir] if options.log_dir else []
@@ -231,7 +263,7 @@ def _find_old_key_files(options: OfflineOptions) -> Iterator[Path]:
             if os.path.isdir(directory / "snapshots")  # noqa: PTH112 - never raises
         ]
     files = (directory / name for directory in directories for name in _KEY_FILES)
-    return (file for file in files if os.access(file, os.R_OK) and file.stat().st_size)
+    return filter(_is_readable, files)
 
 
 def _write_key_files(directory: Path, keys: Keys) -> None:
@@ -250,7 +282,9 @@ def _error_hints(manifest: Manifest | None) -> ErrorHints:
     return ErrorHints(
         subject=f"snapshot {manifest.id}" if manifest else "the snapshot",
         supply_secret=f"give it with --secret-file or DECUBE_CLUSTER_SECRET: it is "
-        f"{sources.SECRET_FILE} in the old data directory, or the setting cluster.secret",
-        supply_key="give each file of the old data directory with --secret-file",
+        f"{sources.SECRET_FILE} in the old data directory, or the setting cluster.secret; after an "
+        "upgrade from key files, these can be in the new data directory instead",
+        supply_key="give each file of the old data directory with --secret-file, or copy it to "
+        "the new one first",
         command="decube snapshots restore ...",
     )
