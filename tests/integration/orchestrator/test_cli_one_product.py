@@ -261,3 +261,13 @@ def test_a_binding_of_the_rest_api_has_its_update_timestamp(
     binding["metadata"]["labels"] = {"by": user}
     server.kubectl(*write.split(), "--validate=strict", "-f", "-", given=json.dumps(binding))
     assert name in server.kubectl("get", "rolebindings", "-l", f"by={user}")
+
+
+def test_the_update_timestamp_of_a_role_is_no_difference(
+    server: Orchestrator, cli: InnerCli
+) -> None:
+    role = "apiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\nmetadata: {name: same}\n"
+    role += "rules: [{apiGroups: [''], resources: [pods], verbs: [get]}]\n"
+    assert cli("access", "apply", "-f", "-", typed=role).returncode == 0
+    assert cli("diff", "-f", "-", typed=role).returncode == 0
+    assert server.kubectl("diff", "-f", "-", given=role) == ""

@@ -52,6 +52,7 @@ from decube.parts.orchestrator.registry.storage.rows import (
     encode_within_size_limit,
     read_stored_object,
     with_defaults_of_reads,
+    with_update_timestamp,
     without_dropped_fields,
 )
 from decube.parts.orchestrator.registry.storage.stored_versions import require_defined_version
@@ -238,11 +239,12 @@ class ObjectUpdater:
             attributes.new = new
             await self._admission.validate(attributes)
             if is_noop:
-                return old
+                return with_update_timestamp(kind, old, row.value)
             encode = partial(encode_update_for_storage, kind, row=row, now=now)
             value = encode_within_size_limit(encode, new, is_applied=options.is_applied)
             if options.is_dry_run:
                 await self._quotas.check_dry_run_against_quotas(_as_write(attributes, row, value))
+                new = with_update_timestamp(kind, new, row.value)
                 return await convert_dry_run_object_for_response(store, new)
             lease = await self._event_leases.get_or_grant_etcd_lease_if_event(kind) or row.lease
             write: Operation = Put(row.key, value, lease)

@@ -139,11 +139,17 @@ def decode_for_response(kind: ResourceKind, value: bytes, revision: int) -> Obje
     DeCube's REST API writes that field, and clients of earlier releases read it. Patches and
     validation never see it, because Kubernetes' schema lacks it.
     """
-    item = cast("Object", decode_stored_object(kind, value, revision))
+    return with_update_timestamp(
+        kind, cast("Object", decode_stored_object(kind, value, revision)), value
+    )
+
+
+def with_update_timestamp(kind: ResourceKind, item: Object, value: bytes) -> Object:
+    """Return an object with the `updateTimestamp` of its stored `value`, as a read shows it."""
     if kind.group == CLUSTER_ROLES.group and (
         updated := _DECODER.decode(value)["metadata"].get(_UPDATE_TIMESTAMP)
     ):
-        item["metadata"][_UPDATE_TIMESTAMP] = updated
+        return {**item, "metadata": {**item["metadata"], _UPDATE_TIMESTAMP: updated}}
     return item
 
 
