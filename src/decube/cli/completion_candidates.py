@@ -41,7 +41,7 @@ FLAGS: Final = frozenset(
         *("--ignore-daemonsets", "--delete-emptydir-data", "--ignore-later"),
         *("--follow", "--previous", "-p", "--timestamps", "--prefix", "--all-containers"),
         *("--all-pods", "--stdin", "-i", "--tty", "-t", "-it", "-ti"),
-        *("--status", "--dependents"),
+        *("--status", "--dependents", "--exact"),
     }
 )
 """The boolean options of the commands below. All other options take a value."""

@@ -114,7 +114,7 @@ def test_status_works_for_a_user_who_may_not_see_all_parts(cli: InnerCli) -> Non
         ("delete job web", 3, "jobs list"),
         ("get runs", 3, "jobs runs"),
         ("jobs run nginx", 3, "run IMAGE"),
-        ("run backup --wait", 2, "jobs run NAME"),
+        ("run backup --wait", 0, "jobs run NAME"),
         ("jobs run nginx --replicas 2", 2, "run IMAGE"),
         ("jobs logs web", 2, "logs POD"),
         ("logs 1851234567890123456", 3, "jobs logs RUN"),

@@ -29,11 +29,10 @@ def check_first_container_argument(
     names = (name for argument in command.assemble_argument_collection() for name in argument.names)
     if meant := next((name for name in names if _is_misspelling(word, name)), ""):
         raise Invalid(f'unknown option "{word}"', hint=f"did you mean {meant}? Otherwise, {_HINT}")
+    hint = join_hints(_HINT, pointer_for_command("run"))
     if bound.arguments.get("image_option"):
-        raise Invalid(
-            f'unknown option "{word}"', hint=join_hints(_HINT, pointer_for_command("run"))
-        )
-    report(f'warning: "{word}" is no option of `decube run`, so the container gets it', _HINT)
+        raise Invalid(f'unknown option "{word}"', hint=hint)
+    report(f'warning: "{word}" is no option of `decube run`, so the container gets it', hint)
 
 
 def _is_misspelling(word: str, option: str) -> bool:
