@@ -10,7 +10,8 @@ import msgspec
 from decube.parts.orchestrator.diagnosis.findings import DiagnosedObjectRef
 from decube.parts.orchestrator.migrations.catalogue import MIGRATIONS
 from decube.parts.orchestrator.migrations.origin import RECORD_NAMESPACE, infer_record, read_record
-from decube.parts.orchestrator.model.kinds import FLOW_SCHEMAS, NAMESPACES
+from decube.parts.orchestrator.migrations.tunnel_port import PORT_REMEDY, find_closed_tunnel_ports
+from decube.parts.orchestrator.model.kinds import FLOW_SCHEMAS, NAMESPACES, NODES
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -46,6 +47,9 @@ async def list_affected_objects(api: KubernetesClient, now: datetime) -> list[Af
                     affected.append(
                         AffectedObject(name, migration.name, change.message, change.remedy)
                     )
+    closed = await find_closed_tunnel_ports([node async for node in source(NODES)])
+    for name, message in closed.items():
+        affected.append(AffectedObject(f"node/{name}", "tunnel-port", message, PORT_REMEDY))
     return affected
 
 
