@@ -22,7 +22,10 @@ from decube.parts.orchestrator.controllers.runtime.watches import (
 )
 from decube.parts.orchestrator.model.api import Node, NodeSpec
 from decube.parts.orchestrator.model.kinds import NODES
-from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.metadata import annotations_of, name_of, with_metadata
+from decube.parts.orchestrator.model.nodes import has_pod_cidr_outside
+from decube.parts.orchestrator.model.pod_tunnel import TUNNEL_MODE_ANNOTATION
+from decube.parts.orchestrator.registry.upgrade_marks import POD_CIDR
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -30,6 +33,7 @@ if TYPE_CHECKING:
 
 
 _RETRY_S: Final = 1.0
+_AGENT_POLL_S: Final = 5.0
 _RESCAN_S: Final = 60.0
 """The minimum interval between scans of all nodes for free CIDRs."""
 
@@ -49,7 +53,8 @@ class NodeIpamController(Controller[Node]):
     """Assigns `spec.podCIDRs` to each node that has none, like `rangeAllocator`.
 
     Hands out the subnets of the cluster CIDRs in order, one per IP family. It lists all nodes to
-    find freed subnets only when it has run out.
+    find freed subnets only when it has run out. A node that an upgrade has marked with `POD_CIDR`
+    first loses its CIDRs.
     """
 
     name = "node-ipam-controller"
@@ -68,6 +73,8 @@ class NodeIpamController(Controller[Node]):
         name = name_of(node)
         if node["spec"].get("podCIDR"):
             self._taken_cidrs.update(node["spec"].get("podCIDRs", ()))
+            if POD_CIDR in annotations_of(node):
+                return self._plan_release(node, snapshot)
             self._reserved_cidrs.pop(name, None)
             return ReconcilePlan()
         if snapshot.last_rejection:
@@ -85,6 +92,26 @@ class NodeIpamController(Controller[Node]):
             return {**current, "spec": spec}
 
         return ReconcilePlan([plan_update(node, mutate)], _RETRY_S)
+
+    def _plan_release(self, node: Node, snapshot: CacheSnapshot) -> ReconcilePlan:
+        """Remove CIDRs that are outside of the pod network, as soon as others can replace them."""
+        name = name_of(node)
+        if has_pod_cidr_outside(node, self._pod_networks):
+            if not _needs_routed_pod_cidrs(node, snapshot):
+                return ReconcilePlan(requeue_after_s=_AGENT_POLL_S)
+            if not (cidrs := self._reserved_cidrs.get(name) or self._next_free_pod_cidrs(snapshot)):
+                return ReconcilePlan(requeue_after_s=_RESCAN_S)
+            self._reserved_cidrs[name] = cidrs
+
+        def release(current: Node) -> Node:
+            annotations, spec = dict(annotations_of(current)), current["spec"].copy()
+            is_marked = annotations.pop(POD_CIDR, None) is not None
+            if is_marked and has_pod_cidr_outside(current, self._pod_networks):
+                spec.pop("podCIDR", None)
+                spec.pop("podCIDRs", None)
+            return {**with_metadata(current, {"annotations": annotations}), "spec": spec}
+
+        return ReconcilePlan([plan_update(node, release)], _RETRY_S)
 
     def _next_free_pod_cidrs(self, snapshot: CacheSnapshot) -> tuple[str, ...]:
         """Return an unallocated pod CIDR of each IP family, or () if a cluster CIDR is full."""
@@ -108,3 +135,16 @@ class NodeIpamController(Controller[Node]):
     def _unallocated_pod_cidrs(self, pod_network: str) -> Iterator[str]:
         subnets = ip_network(pod_network).subnets(new_prefix=node_prefix_length(pod_network))
         return (cidr for cidr in map(str, subnets) if cidr not in self._taken_cidrs)
+
+
+def _needs_routed_pod_cidrs(node: Node, snapshot: CacheSnapshot) -> bool:
+    """Return whether a node has no agent yet, or a current one that needs routes from its peers.
+
+    Older agents do not follow a change, and third-party CNI plugins have their own routes. Neither
+    reports a tunnel mode.
+    """
+    if not node.get("status", {}).get("nodeInfo", {}).get("kubeletVersion"):
+        return True
+    return TUNNEL_MODE_ANNOTATION in annotations_of(node) and any(
+        other.name != name_of(node) for other in snapshot.list_undecoded_objects(NODES)
+    )

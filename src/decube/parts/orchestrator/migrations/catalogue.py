@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from decube.parts.orchestrator.migrations import api_server, roles, volumes, workloads
+from decube.parts.orchestrator.migrations import api_server, nodes, roles, volumes, workloads
 from decube.parts.orchestrator.migrations.planning import Migration
 from decube.parts.orchestrator.model import kinds
 
@@ -17,6 +17,7 @@ MIGRATIONS: Final = (
     ),
     Migration("flow-schemas", (kinds.FLOW_SCHEMAS,), api_server.plan_flow_schema),
     Migration("api-services", (kinds.API_SERVICES,), api_server.plan_api_service),
+    Migration("pod-cidrs", (kinds.NODES,), nodes.plan_pod_cidr),
     Migration("cron-rules", (kinds.CRON_JOBS,), workloads.plan_cron_rules),
     Migration("pod-templates", workloads.KINDS_WITH_TEMPLATES, workloads.plan_old_template),
     Migration("disruption-budgets", (kinds.POD_DISRUPTION_BUDGETS,), workloads.plan_min_available),

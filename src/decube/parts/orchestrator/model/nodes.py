@@ -9,7 +9,7 @@ from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.metadata import name_of, uid_of
 
 if TYPE_CHECKING:
-    from collections.abc import Container, Iterator
+    from collections.abc import Container, Iterable, Iterator
 
     from decube.parts.orchestrator.model.api import Node, NodeCondition, OwnerReference
 
@@ -77,6 +77,18 @@ def pod_cidrs_of(node: Node) -> tuple[str, ...]:
     spec = node.get("spec", {})
     cidrs = spec.get("podCIDRs") or [spec.get("podCIDR", "")]
     return tuple(str(ip_network(cidr, strict=False)) for cidr in cidrs if cidr)
+
+
+def has_pod_cidr_outside(node: Node, pod_networks: Iterable[str]) -> bool:
+    """Return whether other nodes deny a route to a node's pods. An invalid CIDR counts too."""
+    try:
+        cidrs = list(map(ip_network, pod_cidrs_of(node)))
+    except ValueError:
+        return True
+    networks = list(map(ip_network, pod_networks))
+    return not all(
+        any(cidr[0] in network and cidr[-1] in network for network in networks) for cidr in cidrs
+    )
 
 
 def is_simulated(node: Node) -> bool:

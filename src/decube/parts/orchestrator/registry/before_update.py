@@ -17,7 +17,10 @@ from decube.parts.orchestrator.registry.field_manager import (
     record_managed_fields_of_update,
 )
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_for_kind
-from decube.parts.orchestrator.registry.upgrade_marks import update_marks
+from decube.parts.orchestrator.registry.upgrade_marks import (
+    allow_release_of_pod_cidrs,
+    update_marks,
+)
 from decube.parts.orchestrator.validation.metadata import (
     drop_duplicate_owner_references,
     preserve_system_fields,
@@ -105,6 +108,8 @@ def _validate_update(attributes: AdmissionAttributes, new: Object, old: Object) 
         strategy.validate_subresource_update(new, old, subresource, errors)
     else:
         strategy.validate_update(new, old, errors)
+        if errors and user is None:
+            allow_release_of_pod_cidrs(new, old, errors)
     return strategy.validate_metadata_and_merge_errors(attributes.kind, new, errors)
 
 

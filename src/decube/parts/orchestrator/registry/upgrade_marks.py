@@ -30,6 +30,8 @@ OLD_TEMPLATE: Final = f"{MARK_PREFIX}old-template"
 """A workload, and what is created from its templates, is exempt from two newer validations."""
 MIN_AVAILABLE: Final = f"{MARK_PREFIX}min-available"
 """The `minAvailable: 0` of a PodDisruptionBudget is not in its manifest."""
+POD_CIDR: Final = f"{MARK_PREFIX}pod-cidr"
+"""A Node's `podCIDR` is outside of the pod network, and the node IPAM controller replaces it."""
 REVIEW: Final = f"{MARK_PREFIX}review"
 """An object has another effect than when it was written. The mark only lists it as a problem."""
 
@@ -38,12 +40,14 @@ _REMEDIES: Final = {
     DEBIAN_CRON: f"change its schedule; or, for Kubernetes' rules with this one, {_REMOVAL}",
     INACTIVE: f"delete it if it is obsolete; to activate it, {_REMOVAL}",
     OLD_TEMPLATE: "correct its template, as Kubernetes requires",
+    POD_CIDR: f"upgrade its agent; to keep it for a third-party CNI plugin, {_REMOVAL}",
     REVIEW: f"correct or delete it; if it is as you want it, {_REMOVAL}",
 }
 PROBLEM_REASONS: Final = {
     DEBIAN_CRON: "DebianCronRules",
     INACTIVE: "InactiveSinceUpgrade",
     OLD_TEMPLATE: "OutdatedTemplate",
+    POD_CIDR: "PodCIDROutsideNetwork",
     REVIEW: "ReviewAfterUpgrade",
 }
 """The marks that are listed as problems."""
@@ -79,6 +83,12 @@ def drop_tolerated_errors(obj: AnyObject, errors: FieldErrorList) -> None:
     if OLD_TEMPLATE in annotations_of(obj):
         tolerated = (FINALIZER_WITHOUT_DOMAIN, KEY_IN_BOTH_LISTS)
         errors[:] = [error for error in errors if not error.message.endswith(tolerated)]
+
+
+def allow_release_of_pod_cidrs(new: Object, old: Object, errors: FieldErrorList) -> None:
+    """Let a controller remove the immutable `podCIDRs` of a Node that has the mark `POD_CIDR`."""
+    if POD_CIDR in annotations_of(old) and not new.get("spec", {}).get("podCIDRs"):
+        errors[:] = [error for error in errors if error.field != "spec.podCIDRs"]
 
 
 def update_marks(new: Object, old: Object, *, is_replaced: bool) -> None:

@@ -4,14 +4,19 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 
+import pytest
 from tests.support.orchestrator.controllers import Json, snapshot_of
 
 from decube.model.cluster_networks import ClusterNetworks
 from decube.parts.orchestrator.controllers.node_ipam import NodeIpamController
 from decube.parts.orchestrator.controllers.runtime.plan import UpdateStep
+from decube.parts.orchestrator.model.pod_tunnel import TUNNEL_MODE_ANNOTATION
+from decube.parts.orchestrator.registry.upgrade_marks import POD_CIDR
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 RANGES = 4096
+OUTSIDE = "10.50.0.0/24"
+CURRENT_AGENT = {TUNNEL_MODE_ANNOTATION: "auto"}
 
 
 def node(name: str, pods: str = "") -> Json:
@@ -68,3 +73,34 @@ def test_a_dual_stack_node_gets_a_free_range_of_each_family() -> None:
     old = node("old", "fd00:42::/64,10.42.1.0/24")
     assert chosen(ranges, node("one"), old) == "fd00:42:0:1::/64,10.42.0.0/24"
     assert chosen(ranges, node("two"), old) == "fd00:42:0:2::/64,10.42.2.0/24"
+
+
+def marked(pods: str, *, annotations: Json | None = None, version: str = "v1+decube") -> Json:
+    item = node("marked", pods)
+    item["metadata"]["annotations"] = {POD_CIDR: "", **(annotations or {})}
+    return {**item, "status": {"nodeInfo": {"kubeletVersion": version}}}
+
+
+@pytest.mark.parametrize(
+    ("item", "has_peer", "expected"),
+    [
+        (marked(OUTSIDE, annotations=CURRENT_AGENT), True, ""),
+        (marked(OUTSIDE, version=""), False, ""),
+        (marked(OUTSIDE, annotations=CURRENT_AGENT), False, None),  # It works alone.
+        (marked(OUTSIDE), True, None),  # An old agent, or a third-party CNI plugin.
+        (marked("10.240.7.0/24", annotations=CURRENT_AGENT), True, "10.240.7.0/24"),
+        (node("unmarked", OUTSIDE), True, None),
+    ],
+)
+def test_a_marked_node_loses_a_range_that_gets_no_routes(
+    item: Json, expected: str | None, *, has_peer: bool
+) -> None:
+    peers = [node("peer", "10.240.0.0/24")] if has_peer else []
+    steps = NodeIpamController().plan(item, snapshot_of(NOW, item, *peers)).steps
+    if expected is None:
+        assert not steps
+        return
+    assert isinstance(steps[0], UpdateStep)
+    updated = steps[0].mutate(item)
+    assert updated["spec"].get("podCIDR", "") == expected
+    assert POD_CIDR not in updated["metadata"]["annotations"]
