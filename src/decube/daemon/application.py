@@ -401,6 +401,7 @@ async def _create_orchestrator(
     part.api.register_and_serve_metrics(dependencies.metrics)
     dependencies.metrics.register(part.health)
     real_pods.writer, access_part.role_store = part.flat_pods, part.role_store
+    access_part.reports_roles = False
     return orchestrator
 
 

@@ -310,6 +310,16 @@ def test_a_misspelled_aggregation_selector_is_rejected(node: NodeProcess, decube
         put_policy(node, decube, "ClusterRole", aggregationRule=rule)
 
 
+def test_a_stored_empty_selector_is_named_without_the_orchestrator(
+    node: NodeProcess, decube: Cli
+) -> None:
+    """Release a9347073 stored a misspelled selector like this, and nothing pointed at the role."""
+    put_policy(node, decube, "ClusterRole", aggregationRule={"clusterRoleSelectors": [{}]})
+    assert decube("upgrade", "--dry-run").stdout.count("collects the rules of all") == 1
+    doctor = decube("doctor", "cluster/workloads", f"--data-dir={node.directory / 'data'}")
+    assert doctor.stdout.count("collects the rules of all") == 1
+
+
 def put_policy(node: NodeProcess, decube: Cli, kind: str, **fields: object) -> None:
     """Start a server with access control, and write a role or binding as its administrator."""
     node.ensure_started()

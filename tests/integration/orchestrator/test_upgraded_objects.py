@@ -205,11 +205,16 @@ def test_old_objects_keep_their_effect_until_users_change_them(server: Orchestra
     assert reclaim_policy(server) == "Retain"
     assert problems(server) == PROBLEMS
     assert decube(server, "upgrade", "--dry-run").endswith(": none\n")
+    doctor = Cli({"HOME": str(server.directory)})(
+        "doctor", "cluster/workloads", f"--data-dir={server.directory / 'data'}"
+    )
+    assert "clusterrolebinding/nodes upgrade.decube.io/review-" in doctor.stdout
 
     server.kubectl("scale", "deployment/web", "--replicas=3")
     wait_until(lambda: len(get(server, "pods")["items"]) == 3, "pods from the old template")
     assert len(get(server, "replicasets")["items"]) == 1
     wait_until(lambda: "OutdatedTemplate" in server.kubectl("get", "events"), "the warning")
+    server.kubectl("label", "pods", "--all", "still=writable")
     server.kubectl("rollout", "restart", "deployment/web")
     wait_until(lambda: len(get(server, "pods")["items"]) > 3, "a pod of the next revision")
 

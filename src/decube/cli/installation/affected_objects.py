@@ -14,10 +14,11 @@ from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import escape_controls
 from decube.client.local_token import LOCAL_ACCESS
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
+from decube.client.routes import KUBERNETES_MOUNT
 from decube.installation.layout import Layout
 from decube.installation.local_server import LocalServer
 from decube.kit.clock import SystemClock
-from decube.kit.errors import DecubeError, NotFound, Unimplemented
+from decube.kit.errors import DecubeError, Denied, NotFound, Unauthenticated, Unimplemented
 from decube.kit.ids import RandomIds
 
 if TYPE_CHECKING:
@@ -34,8 +35,11 @@ def print_for_cluster(kubeconfig: Path | None, address: str, output: str) -> Non
     except NotFound:
         if kubeconfig is not None:
             raise
-        found = _kubeconfig_of_old_server(cluster.server().client())
-        affected = Cluster(kubeconfig=found).run(_list_affected_objects) if found else []
+        client = cluster.server().client()
+        if found := _kubeconfig_of_old_server(client):
+            affected = Cluster(kubeconfig=found).run(_list_affected_objects)
+        else:
+            affected = _list_affected_roles(client)
     if output == "table":
         _announce(affected, print_line)
     else:
@@ -66,17 +70,18 @@ def _kubeconfig_of_old_server(client: RestClient) -> Path | None:
 
     Release a9347073 does not announce that API. Raises `NotFound` and `Denied`.
     """
-    file = ""
-    with suppress(Unimplemented):
-        file = client.call("GET", LOCAL_ACCESS, query={"nonce": RandomIds().token()})["file"]
+    try:
+        with suppress(Denied, Unauthenticated):  # Only an API that exists can reject a request.
+            client.call("GET", f"{KUBERNETES_MOUNT}/version")
+    except Unimplemented:
+        return None
+    file = client.call("GET", LOCAL_ACCESS, query={"nonce": RandomIds().token()})["file"]
     if not file or not client.is_local:
         raise NotFound(
-            f"{client.address} names no Kubernetes API; without one, no object needs a migration",
-            hint="if it has one, run this command on its machine, or give --kubeconfig",
+            f"{client.address} does not say where its kubeconfig is",
+            hint="run this command on its machine, or give --kubeconfig",
         )
-    with suppress(NotFound):
-        return find_kubeconfig_in_data_dir(Path(file).parent)
-    return None
+    return find_kubeconfig_in_data_dir(Path(file).parent)
 
 
 async def _list_affected_objects(session: Session) -> "list[AffectedObject]":
@@ -85,9 +90,23 @@ async def _list_affected_objects(session: Session) -> "list[AffectedObject]":
     return await list_affected_objects(session.api, SystemClock().now())
 
 
+def _list_affected_roles(client: RestClient) -> "list[AffectedObject]":
+    """Return what a server without the orchestrator will list as problems."""
+    from decube.access.authorization import empty_selectors
+    from decube.cli.access.policies import list_rbac_objects
+    from decube.parts.orchestrator.migrations.preview import AffectedObject
+
+    texts = empty_selectors.COLLECTS_ALL_RULES, empty_selectors.EMPTY_SELECTOR_REMEDY
+    return [
+        AffectedObject(f"clusterrole/{role['metadata']['name']}", "cluster-roles", *texts)
+        for role in list_rbac_objects(client, "clusterroles", "*")
+        if empty_selectors.has_empty_selector(role)
+    ]
+
+
 def _announce(affected: "list[AffectedObject]", announce: Callable[[str], None]) -> None:
     for entry in affected:
         announce(escape_controls(f"{entry.object} {entry.message}"))
         announce(escape_controls(f"    after the upgrade: {entry.remedy or 'nothing to do'}"))
     count = len({entry.object for entry in affected})
-    announce(f"Kubernetes objects that this upgrade affects: {count or 'none'}")
+    announce(f"objects that this upgrade affects: {count or 'none'}")

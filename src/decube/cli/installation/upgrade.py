@@ -1,5 +1,6 @@
 """`decube upgrade`: moves this machine to another release, or back to the previous one."""
 
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -13,6 +14,7 @@ from decube.kit.errors import Invalid
 from decube.kit.imports import import_structlog
 
 if TYPE_CHECKING:
+    from decube.installation.layout import Layout
     from decube.installation.upgrade.record import Upgrade
 
 app = App(name="upgrade")
@@ -80,7 +82,6 @@ def upgrade(
     without a file, the command follows it, or shows how the last one ended.
 
     Upgrade the servers first, one after another, and then the other machines.
-
     A dry run lists the Kubernetes objects that the release of this command
     migrates. Without a file it does only that, for any running server.
 
@@ -97,7 +98,6 @@ def upgrade(
     from decube.installation.layout import Layout
     from decube.installation.steps import require_root
     from decube.installation.upgrade import checks, preparation, procedure
-    from decube.installation.upgrade.service import follow
 
     if dry_run and file is None and not rollback:
         affected_objects.print_for_cluster(kubeconfig, address, output)
@@ -127,6 +127,12 @@ def upgrade(
             return _print_outcome(planned, output, objects=objects)
         if dry_run or planned.outcome is not None:
             return _print_outcome(planned, output)
+    return _follow_upgrade(layout, announce, output)
+
+
+def _follow_upgrade(layout: "Layout", announce: Callable[[str], None], output: str) -> int:
+    from decube.installation.upgrade.service import follow
+
     try:
         return _print_outcome(follow(layout, announce), output)
     except KeyboardInterrupt:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from decube.access.authorization.empty_selectors import find_roles_with_empty_selector
+from decube.access.authorization.types import GROUP
 from decube.access.permissions import Permission
 from decube.parts.access.api.policies import policy_endpoints
 from decube.parts.access.api.rest import AccessRoutes
@@ -45,6 +47,8 @@ class AccessPart(Part):
         self._store = store
         self.role_store = store
         """Where roles and bindings are written. The orchestrator's enforces quotas."""
+        self.reports_roles = True
+        """Whether it lists the problems of roles. The orchestrator has rules of its own."""
         self._unreadable = unreadable
         self._control = control
         self._backend = backend
@@ -56,14 +60,26 @@ class AccessPart(Part):
             await self._control.wait_for_initial_sync()
 
     def problem_sources(self) -> list[ProblemSource]:
-        """Return the source `issuers`. In `/health`, an outage would fail all servers at once."""
+        """Return `issuers` and `roles`. In `/health`, an issuer's outage would fail all servers."""
 
         async def find() -> list[Problem]:
             authenticator = self._control.authenticator
             return authenticator.issuers.problems() if authenticator is not None else []
 
-        source = ProblemSource(name="issuers", find=find, permission=Permission("get", "nodeinfo"))
-        return [source] if self._control.has_issuers else []
+        async def find_roles() -> list[Problem]:
+            authorizer = self._control.authorizer
+            if authorizer is None or not self._control.is_on:
+                return []
+            return find_roles_with_empty_selector(authorizer.policies)
+
+        sources = []
+        if self._control.has_issuers:
+            permission = Permission("get", "nodeinfo")
+            sources.append(ProblemSource(name="issuers", find=find, permission=permission))
+        if self.reports_roles:
+            permission = Permission("list", "clusterroles", GROUP)
+            sources.append(ProblemSource(name="roles", find=find_roles, permission=permission))
+        return sources
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the routes below `/api/v1/access`."""

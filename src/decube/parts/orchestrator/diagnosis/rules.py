@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.parts.orchestrator.diagnosis import cluster, pods, services, workloads
 from decube.parts.orchestrator.diagnosis.findings import DiagnosedObjectRef, Finding
@@ -11,7 +11,12 @@ from decube.parts.orchestrator.diagnosis.view import STARTUP_S
 from decube.parts.orchestrator.model import kinds
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.metadata import annotations_of, is_terminating
-from decube.parts.orchestrator.registry.upgrade_marks import PROBLEM_REASONS, remedy_for_mark
+from decube.parts.orchestrator.model.workloads import job_finished_condition
+from decube.parts.orchestrator.registry.upgrade_marks import (
+    MARK_HEIRS,
+    PROBLEM_REASONS,
+    remedy_for_mark,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -52,8 +57,10 @@ def diagnose(view: UserScopedLister, kind: ResourceKind, obj: Object) -> Finding
 def diagnose_upgrade_marks(kind: ResourceKind, obj: Object) -> Iterator[Finding]:
     """Yield what an upgrade has left to the user. Such an object works, so it causes nothing."""
     subject, annotations = DiagnosedObjectRef.from_object(kind, obj), annotations_of(obj)
-    if kind in (kinds.PODS, kinds.PERSISTENT_VOLUME_CLAIMS):
-        return  # They only inherit the mark of their workload.
+    if kind.kind in MARK_HEIRS or (
+        kind is kinds.JOBS and job_finished_condition(cast("api.Job", obj))
+    ):
+        return
     for mark, reason in PROBLEM_REASONS.items():
         if mark in annotations:
             step = remedy_for_mark(mark, str(subject))

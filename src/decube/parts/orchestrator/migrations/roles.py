@@ -8,6 +8,7 @@ from __future__ import annotations
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
+from decube.access.authorization.empty_selectors import COLLECTS_ALL_RULES, has_empty_selector
 from decube.access.authorization.kubernetes_policies import read_kubernetes_policies
 from decube.parts.orchestrator.migrations.origin import user_writes
 from decube.parts.orchestrator.migrations.planning import plan_mark
@@ -70,13 +71,9 @@ def _is_younger_than_default_roles(obj: AnyObject, context: MigrationContext) ->
 
 
 def _describe_wider_grants(role: ClusterRole) -> Iterator[str]:
-    if aggregation := role.get("aggregationRule"):
-        selectors = aggregation.get("clusterRoleSelectors") or ()
-        if any(not any(selector.values()) for selector in selectors):
-            yield (
-                "collects the rules of all ClusterRoles, because one of its selectors is empty, "
-                "which a misspelled field may have caused"
-            )
+    if "aggregationRule" in role:
+        if has_empty_selector(role):
+            yield COLLECTS_ALL_RULES
         return  # Its rules are those of other roles.
     for subresource, content in _NODE_SUBRESOURCES.items():
         if any(_allows_node_subresource(rule, subresource) for rule in role.get("rules") or ()):

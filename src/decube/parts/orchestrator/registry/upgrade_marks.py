@@ -51,6 +51,8 @@ PROBLEM_REASONS: Final = {
     REVIEW: "ReviewAfterUpgrade",
 }
 """The marks that are listed as problems."""
+MARK_HEIRS: Final = ("Pod", "PersistentVolumeClaim")
+"""The kinds that get `OLD_TEMPLATE` from their workload, and have no template to correct."""
 _REVIEWED_FIELDS: Final = ("spec", "rules", "aggregationRule", "subjects")
 
 
@@ -123,7 +125,7 @@ _OUTLASTS_UPDATE: Final[Mapping[str, Callable[[Object, Object], bool]]] = {
         new.get("spec", {}).get("schedule") == old.get("spec", {}).get("schedule")
     ),
     INACTIVE: lambda _new, _old: False,
-    OLD_TEMPLATE: lambda new, _old: any(find_template_faults(new)),
+    OLD_TEMPLATE: lambda new, old: old["kind"] in MARK_HEIRS or any(find_template_faults(new)),
     MIN_AVAILABLE: lambda new, _old: new.get("spec", {}).get("minAvailable") == 0,
     REVIEW: lambda new, old: all(new.get(name) == old.get(name) for name in _REVIEWED_FIELDS),
 }
