@@ -106,11 +106,8 @@ class ServerKeyring:
         """Reconcile the keyring. A server that never had its keys may ask for the secret."""
         try:
             await reconcile()
-        except SecretMissing as error:
-            is_new = not self.keyring.stored and await rows.read_keyring_row(
-                self._backend.own, serializable=True
-            )
-            if not (is_new and self._handover and await self._handover.ask(error.needed)):
+        except SecretMissing:
+            if self.keyring.stored or not (self._handover and await self._handover.ask()):
                 raise
             await reconcile()
 
@@ -141,7 +138,7 @@ class ServerKeyring:
                 await _CLOCK.sleep(_INTERVAL_S)
 
     async def hand_over(self) -> None:
-        """Give the secret to the other servers after an upgrade from key files, until cancelled."""
+        """Give the secret to servers that share a key file, after an upgrade, until cancelled."""
         if self._handover is not None:
             await self._handover.serve()
         await asyncio.Event().wait()
@@ -276,12 +273,9 @@ class ServerKeyring:
 def _create_handover(
     settings: Settings, backend: Backend, sources: SecretSources
 ) -> SecretHandover | None:
-    """Return None for a server without peers, or whose store everybody may write."""
-    kind = settings.store.backend
-    has_peers = kind in ("etcd", "tikv") or backend.replication is not None
-    if not has_peers or settings.access.insecure_open_routes:
-        return None
-    return SecretHandover(backend.store, backend.own, sources, has_own_port=kind != "etcd")
+    """Return None for a server without peers."""
+    has_peers = settings.store.backend in ("etcd", "tikv") or backend.replication is not None
+    return SecretHandover(backend.store, backend.own, sources) if has_peers else None
 
 
 def _to_start_failure(error: SecretMissing) -> StartFailure:

@@ -1,29 +1,31 @@
-"""Hands the cluster secret to the other servers of a store that is upgraded from key files.
+"""Hands the cluster secret to servers that share a key file, after an upgrade from such files.
 
-Each server of an earlier release could have key files of its own, so each derives another secret.
-The first one that stores the keyring wins, and the others ask it through the store:
+Servers of an earlier release could share one key file and differ in the other, and then derive
+different secrets. The first one that stores the keyring wins, and the others ask it:
 
-    /decube/keyring-handover/offer          until when they may ask; written before the keyring
-    /decube/keyring-handover/age1...        empty from the asking server, then the encrypted secret
+    /decube/keyring-handover/offer      until when they may ask; written before the keyring
+    /decube/keyring-handover/age1...    a request, and then the response with the encrypted secret
 
-The key is a public key that the asking server forgets, so no snapshot of these rows reveals the
-secret. To ask takes the right to write DeCube's guarded keys, which already amounts to an
-administrator. Both sides also judge by their own files, which no writer of the store can forge:
-a secret that is configured, or older than a week, is neither given nor replaced.
+The store only carries the messages, and neither its readers nor its writers are trusted. Both sides
+sign with the key that they share: a forged request would get the secret, and a forged response the
+keys that the asking server then imports. The row's key is a public key whose private half that
+server forgets, so no snapshot reveals the secret, not even together with the shared key. A secret
+that is configured, or older than a week, is neither given nor replaced.
 """
 
 from __future__ import annotations
 
+import hmac
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import structlog
 
 from decube.keyring import row as rows
+from decube.keyring.keys import Keys
 from decube.keyring.sources import derive_cluster_secret, write_secrets
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, DecubeError, system_reason
-from decube.model.reserved_keys import SERVER_SECRETS
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn, WatchRequest, has_revision
 
 if TYPE_CHECKING:
@@ -33,6 +35,9 @@ if TYPE_CHECKING:
 
 PREFIX: Final = b"/decube/keyring-handover/"
 _OFFER_KEY: Final = PREFIX + b"offer"
+_REQUEST: Final = b"request "
+_RESPONSE: Final = b"response "
+_SIGNATURE_BYTES: Final = 32
 _DURATION_S: Final = 7 * 24 * 3600
 _WAIT_S_MAX: Final = 60.0
 """The server that has the secret may be starting too."""
@@ -42,18 +47,12 @@ _log = structlog.get_logger("decube.keyring")
 
 
 class SecretHandover:
-    """One server's side of the handover. `store` reaches the primary, and `own` is the local copy.
+    """One server's side of the handover. `store` reaches the primary; `own` is the local copy."""
 
-    `has_own_port`: clients write through DeCube's etcd port, which does not always guard the rows.
-    """
-
-    def __init__(
-        self, store: Store, own: Store, sources: SecretSources, *, has_own_port: bool
-    ) -> None:
+    def __init__(self, store: Store, own: Store, sources: SecretSources) -> None:
         self._store = store
         self._own = own
         self._sources = sources
-        self._has_own_port = has_own_port
         self._asked_for: set[str] = set()
 
     async def offer(self) -> None:
@@ -64,13 +63,18 @@ class SecretHandover:
             with suppress(DecubeError):  # a server on a full store must start
                 await self._store.txn(Txn(compares=is_first, success=(Put(_OFFER_KEY, deadline),)))
 
-    async def ask(self, secret_id: str) -> bool:
-        """Ask once for a missing secret, and return whether it is now in this server's file."""
-        if secret_id in self._asked_for or not (self._is_new() and await self._is_offered()):
+    async def ask(self) -> bool:
+        """Ask once for the stored keyring's secret; return whether it is now in this one's file."""
+        row = await rows.read_keyring_row(self._own, serializable=True)
+        ids = rows.decode_keyring_ids(row.value if row else None) or rows.KeyringIds()
+        is_shared = not set(ids.key_ids).isdisjoint(self._signing_keys().ids())
+        if not is_shared or ids.secret_id in self._asked_for:
             return False
-        self._asked_for.add(secret_id)
+        if not (self._is_new() and await self._is_offered()):
+            return False
+        self._asked_for.add(ids.secret_id)
         _log.info("asking the other servers for the cluster secret", seconds_max=_WAIT_S_MAX)
-        secret = await self._request(secret_id)
+        secret = await self._request(ids.secret_id)
         if not secret:
             return False
         file = self._sources.secret_file
@@ -96,7 +100,7 @@ class SecretHandover:
                 async with self._own.watch(WatchRequest(range=KeyRange.prefix(PREFIX))) as batches:
                     async for batch in batches:
                         for event in batch.events:
-                            if not (event.deleted or event.kv.value):
+                            if event.kv.value.startswith(_REQUEST):
                                 await self._respond(event.kv)
             except Closed:
                 return
@@ -125,6 +129,30 @@ class SecretHandover:
         found = await self._own.range(RangeRequest(range=KeyRange(_OFFER_KEY), serializable=True))
         return any(row.value.isdigit() and float(row.value) > _CLOCK.unix_s() for row in found.kvs)
 
+    def _signing_keys(self) -> Keys:
+        """Return the current key of each file. An earlier one may have been replaced for a leak."""
+        keys = self._sources.read().keys
+        return Keys(keys.kubernetes[:1], keys.jobs[:1])
+
+    def _sign(self, kind: bytes, row_key: bytes, content: bytes = b"") -> bytes:
+        """Return a message with a signature for each key file; zeros stand for a missing one."""
+        keys, signed = self._signing_keys(), b"\0".join((kind, row_key, content))
+        signatures = (
+            hmac.digest(key[0].encode(), signed, "sha256") if key else bytes(_SIGNATURE_BYTES)
+            for key in (keys.kubernetes, keys.jobs)
+        )
+        return b"".join((kind, *signatures, content))
+
+    def _verify(self, kind: bytes, row: KeyValue) -> bytes | None:
+        """Return the content of a message that one of this server's keys has signed, else None."""
+        content = row.value[len(kind) + 2 * _SIGNATURE_BYTES :]
+        expected = self._sign(kind, row.key, content)
+        for start in (len(kind), len(kind) + _SIGNATURE_BYTES):
+            own, sent = (value[start : start + _SIGNATURE_BYTES] for value in (expected, row.value))
+            if any(own) and hmac.compare_digest(own, sent):
+                return content
+        return None
+
     async def _request(self, secret_id: str) -> str:
         """Repeat a request until it gets the secret with an id; "" if the time is over."""
         import pyrage  # noqa: PLC0415 - only after an upgrade
@@ -134,11 +162,12 @@ class SecretHandover:
         deadline_s, secret = _CLOCK.monotonic_s() + _WAIT_S_MAX, ""
         while not secret and _CLOCK.monotonic_s() < deadline_s:
             with suppress(DecubeError, pyrage.DecryptError):
-                await self._store.txn(Txn(success=(Put(key, b""),)))
+                await self._store.txn(Txn(success=(Put(key, self._sign(_REQUEST, key)),)))
                 await _CLOCK.sleep(_INTERVAL_S)
                 for row in (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs:
-                    sent = pyrage.decrypt(row.value, [identity]).decode(errors="replace")
-                    secret = sent if rows.secret_id(sent) == secret_id else ""
+                    if encrypted := self._verify(_RESPONSE, row):
+                        sent = pyrage.decrypt(encrypted, [identity]).decode(errors="replace")
+                        secret = sent if rows.secret_id(sent) == secret_id else ""
             await _CLOCK.sleep(0 if secret else _INTERVAL_S)
         with suppress(DecubeError):
             await self._store.txn(Txn(success=(Delete(KeyRange(key)),)))
@@ -147,22 +176,14 @@ class SecretHandover:
     async def _respond(self, request: KeyValue) -> None:
         import pyrage  # noqa: PLC0415 - only after an upgrade
 
-        if not (secret := self._derived_secret()) or not await self._was_guarded(request):
+        if not (secret := self._derived_secret()) or self._verify(_REQUEST, request) is None:
             return
+        name = request.key.removeprefix(PREFIX).decode(errors="replace")
         try:
-            name = request.key.removeprefix(PREFIX).decode(errors="replace")
-            recipient = pyrage.x25519.Recipient.from_str(name)
+            encrypted = pyrage.encrypt(secret.encode(), [pyrage.x25519.Recipient.from_str(name)])
         except pyrage.RecipientError:
             return
-        response = Put(request.key, pyrage.encrypt(secret.encode(), [recipient]))
+        response = Put(request.key, self._sign(_RESPONSE, request.key, encrypted))
         unchanged = has_revision(request.key, request.mod_revision)
         if (await self._store.txn(Txn(compares=(unchanged,), success=(response,)))).succeeded:
-            _log.warning("gave the cluster secret to another server of this store", recipient=name)
-
-    async def _was_guarded(self, request: KeyValue) -> bool:
-        """Return whether anonymous clients were unable to write a request."""
-        for key in SERVER_SECRETS if self._has_own_port else ():
-            read = RangeRequest(range=KeyRange(key), revision=request.mod_revision, keys_only=True)
-            if (await self._own.range(read)).kvs:
-                return True
-        return not self._has_own_port
+            _log.warning("gave the cluster secret to a server that shares a key", recipient=name)
