@@ -76,6 +76,22 @@ def test_a_script_without_a_token(tmp_path: Path) -> None:
         assert cli("snapshots", "create").returncode == 0
 
 
+def test_a_script_outlasts_the_limit(tmp_path: Path) -> None:
+    """It got 401 for ever after its 30th night."""
+    settings = {
+        "DECUBE_SNAPSHOT_ANONYMOUS_COUNT_MAX": "2",
+        "DECUBE_SNAPSHOT_ANONYMOUS_RETENTION": "1ms",
+    }
+    with NodeProcess(tmp_path, **settings) as server:
+        server.ensure_started()
+        guard(server).call("POST", SNAPSHOTS, body={"name": "own"})
+        script = RestClient(server.rest_address, 30)
+        for night in "1234":
+            script.call("POST", SNAPSHOTS, body={"name": night})
+        names = [snapshot["name"] for snapshot in script.call("GET", SNAPSHOTS)["snapshots"]]
+        assert names == ["4", "3", "own"]
+
+
 def test_the_size_of_anonymous_snapshots_is_limited(tmp_path: Path) -> None:
     with NodeProcess(tmp_path, DECUBE_SNAPSHOT_ANONYMOUS_BYTES_MAX="1") as server:
         server.ensure_started()

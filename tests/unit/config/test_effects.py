@@ -209,6 +209,8 @@ KEY_TESTS = {
     "test_a_script_without_a_token",
     "snapshot.anonymous_bytes_max": "integration/access/test_anonymous_snapshots.py::"
     "test_the_size_of_anonymous_snapshots_is_limited",
+    "snapshot.anonymous_retention": "integration/access/test_anonymous_snapshots.py::"
+    "test_a_script_outlasts_the_limit",
     "snapshot.compression": f"{SNAPSHOTS}::test_location_and_compression_follow_the_settings",
     "snapshot.metadata_credentials": "unit/parts/snapshots/test_opening.py::"
     "test_the_setting_allows_the_metadata_service",

@@ -48,14 +48,21 @@ class SnapshotSettings(Section, frozen=True, kw_only=True):
     anonymous_count_max: Annotated[
         int,
         integer_setting(
-            "Number of snapshots that clients without credentials may create in guarded mode. "
-            "Further ones are rejected until some are deleted. 0: none.",
+            "Number of snapshots that clients without credentials may keep in guarded mode. "
+            "0: none.",
             least=0,
         ),
     ] = 30
     anonymous_bytes_max: Annotated[
         int, integer_setting("Total size of these snapshots in the location.")
     ] = 4 << 30
+    anonymous_retention: Annotated[
+        Duration,
+        Meta(
+            description="Age from which these snapshots are deleted if a new one needs their "
+            "room. Until then, the new one is rejected."
+        ),
+    ] = parse_duration("168h")
     compression: Annotated[
         bool, Meta(description="Whether snapshots are compressed with zstd.")
     ] = True

@@ -75,6 +75,7 @@ class SnapshotsPart(Part):
         anonymous = AnonymousLimits(
             count_max=settings.anonymous_count_max,
             bytes_max=settings.anonymous_bytes_max,
+            retention_s=settings.anonymous_retention.seconds,
             directory=location.files.path(FOLDER) if location.files else None,
             scheduled_count=settings.retention_count if settings.enabled else 0,
         )

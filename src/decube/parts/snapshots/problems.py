@@ -97,7 +97,7 @@ def find_anonymous_backups(state: BackupState, rejection: str) -> Iterator[Probl
             name="anonymous",
             severity="warning",
             reason="AnonymousBackupRejected" if rejection else "AnonymousBackups",
-            message=rejection or "a client without credentials creates snapshots, up to a limit",
+            message=rejection or "a client without credentials creates snapshots, which can expire",
             next_step=REMEDY,
         )
 

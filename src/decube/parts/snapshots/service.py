@@ -18,6 +18,7 @@ from decube.kit.errors import (
     Closed,
     Conflict,
     Damaged,
+    Denied,
     Invalid,
     NotFound,
     Unauthenticated,
@@ -27,7 +28,7 @@ from decube.kit.tasks import cancel_and_wait
 from decube.model.names import quoted
 from decube.model.timestamps import rfc3339
 from decube.parts.snapshots.activity import Activities, Activity, progress_of, view_of
-from decube.parts.snapshots.anonymous import REMEDY, prefer_trusted
+from decube.parts.snapshots.anonymous import REMEDY, limit_error, prefer_trusted
 from decube.parts.snapshots.damage import DamagedSnapshots
 from decube.parts.snapshots.manifest import SNAPSHOT_FORMAT
 from decube.parts.snapshots.reads import SnapshotReads, damaged_manifest_result
@@ -121,9 +122,8 @@ class Snapshots:
         async with self._anonymous_admission:
             # First, so that the listing has every earlier one.
             self._activities.reject_while("creating", anonymous=True)
-            store_bytes = (await self._source.status()).db_size_in_use_bytes
             try:
-                await self._anonymous_limits.check(await self.index.all(), store_bytes)
+                await self._make_room_for_anonymous()
             except Unauthenticated as error:
                 self.anonymous_rejection = error.message
                 raise
@@ -131,6 +131,20 @@ class Snapshots:
             view, task = self.begin(draft)
         _log.warning("a client without credentials creates a snapshot", id=view.id, hint=REMEDY)
         return view, task
+
+    async def _make_room_for_anonymous(self) -> None:
+        """Delete expired anonymous snapshots if a new one needs it. Raises `Unauthenticated`."""
+        status = await self._source.status()
+        # Several stores can share a location; each counts and deletes only its own snapshots.
+        cluster_id = f"{status.cluster_id:016x}"
+        own = [manifest for manifest in await self.index.all() if manifest.cluster_id == cluster_id]
+        limits, now = self._anonymous_limits, self._clock.now()
+        for snapshot_id in await limits.plan_room(own, status.db_size_in_use_bytes, now):
+            try:
+                await self.delete(snapshot_id)
+            except Denied as error:  # credentials for backups often cannot delete
+                raise limit_error("the location denies deleting an old anonymous one") from error
+            _log.info("an old anonymous snapshot was deleted", id=snapshot_id)
 
     def begin(self, draft: SnapshotDraft) -> tuple[SnapshotView, asyncio.Task[SnapshotView]]:
         """Start creating a snapshot. Raises `Invalid`, and `Conflict` while another is created."""
@@ -244,7 +258,8 @@ class Snapshots:
     async def list_own(self, limit: int = 0, continue_token: str = "") -> SnapshotPage:
         """Like `list`, without other stores that share the location.
 
-        Pages are joined until one has a restorable snapshot, so the result can exceed `limit`.
+        Pages are joined until one has a restorable snapshot that is not anonymous, so the result
+        can exceed `limit`.
         """
         # A failed attempt has no cluster id.
         own = ("", f"{(await self._source.status()).cluster_id:016x}")
@@ -254,7 +269,8 @@ class Snapshots:
             views, continue_token, omitted = await self.list(limit, continue_token)
             snapshots += (view for view in views if view.cluster_id in own)
             unreadable += omitted
-            if not continue_token or any(view.is_restorable for view in snapshots):
+            has_backup = any(view.is_restorable and not view.anonymous for view in snapshots)
+            if has_backup or not continue_token:
                 break
         return SnapshotPage(snapshots, continue_token, unreadable)
 

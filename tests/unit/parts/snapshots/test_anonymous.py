@@ -73,6 +73,42 @@ async def test_the_limit_rejects_and_deletes_nothing(store: Store, location: Slo
     assert (await restarted.create(ANONYMOUS)).anonymous is True
 
 
+async def test_only_age_makes_room(store: Store, location: SlowDirectory) -> None:
+    clock, day_s = ManualClock(), 24 * 3600
+    dependencies = SnapshotDependencies(source=store, index=SnapshotIndex(location), clock=clock)
+    limits = replace(LIMITS, count_max=3, retention_s=3 * day_s)
+    service = Snapshots(dependencies, SnapshotOptions(anonymous=limits))
+    trusted, nightly = (await service.create(SnapshotDraft())).id, []
+    for _ in range(6):
+        await clock.advance(day_s)
+        nightly.append((await service.create(ANONYMOUS)).id)
+    with pytest.raises(Unauthenticated):
+        await service.create(ANONYMOUS)
+    assert set(await service.index.ids()) == {trusted, *nightly[-3:]}
+
+    await clock.advance(100 * day_s)
+    for exceeded in (replace(limits, bytes_max=1), replace(limits, count_max=0)):
+        with pytest.raises(Unauthenticated):
+            await Snapshots(dependencies, SnapshotOptions(anonymous=exceeded)).create(ANONYMOUS)
+    assert set(await service.index.ids()) == {trusted, *nightly[-3:]}
+
+
+async def test_another_store_has_its_own_limit(store: Store, location: SlowDirectory) -> None:
+    limits = replace(LIMITS, retention_s=0)
+    async with embedded() as other:
+        for source in (other, store):
+            for _ in range(3):
+                await service_of(source, location, limits).create(ANONYMOUS)
+    assert len(await SnapshotIndex(location).ids()) == 4
+
+
+async def test_a_page_of_them_hides_no_backup(store: Store, location: SlowDirectory) -> None:
+    """The list of problems reads one such page, and missed a failed or damaged snapshot."""
+    service = service_of(store, location)
+    ids = [(await service.create(draft)).id for draft in (SnapshotDraft(), ANONYMOUS, ANONYMOUS)]
+    assert ids[0] in [view.id for view in (await service.list_own(2)).snapshots]
+
+
 async def test_concurrent_requests_keep_the_limit(store: Store, location: SlowDirectory) -> None:
     service = service_of(store, location)
     for _ in range(4):

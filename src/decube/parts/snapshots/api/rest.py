@@ -62,7 +62,8 @@ Own = Annotated[
     bool,
     Query(
         "Whether to omit the snapshots of other stores in the same location. Pages are then "
-        "joined until one has a restorable snapshot, which can exceed `limit`."
+        "joined until one has a restorable snapshot that is not anonymous, which can exceed "
+        "`limit`."
     ),
 ]
 Wait = Annotated[bool, Query("Whether to wait until the snapshot is completed (the default).")]
