@@ -7,7 +7,10 @@ use the same value. Writes, deletions and access reviews are never repeated.
 
 from __future__ import annotations
 
+from functools import cache
 from typing import TYPE_CHECKING, Any, Final
+
+import structlog
 
 from decube.kit.errors import Invalid, NotFound
 
@@ -17,6 +20,13 @@ if TYPE_CHECKING:
 WARNING: Final = (b"warning", b'299 - "spaces around a query parameter were ignored: remove them"')
 _TOKEN: Final = "continue_token"  # noqa: S105 - the argument and field of a page
 _PAGES_MAX: Final = 100
+_log = structlog.get_logger("decube.api")
+
+
+@cache
+def warn_once(route: str) -> None:
+    """Tell the operator too, because few scripts show the header."""
+    _log.warning("a client has spaces around a query parameter, which were ignored", route=route)
 
 
 def trimmed_arguments(arguments: Mapping[str, object], keywords: Collection[str]) -> dict[str, str]:

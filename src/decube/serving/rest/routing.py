@@ -40,7 +40,7 @@ import msgspec
 
 from decube.kit.errors import require
 from decube.serving.rest.bodies import BodyReader
-from decube.serving.rest.padding import WARNING, has_exact_match, trimmed_arguments
+from decube.serving.rest.padding import WARNING, has_exact_match, trimmed_arguments, warn_once
 from decube.serving.rest.parameters import (
     Parameter,
     ParsedQuery,
@@ -245,6 +245,7 @@ class Endpoint:
         if not trimmed or await has_exact_match(self.handler, arguments, is_match):
             return False
         arguments.update(trimmed)
+        warn_once(self.route.template)
         return True
 
 
