@@ -60,9 +60,9 @@ class SnapshotSettings(Section, frozen=True, kw_only=True):
         Duration,
         Meta(
             description="Age from which these snapshots are deleted if a new one needs their "
-            "room. Until then, the new one is rejected."
+            "room. Until then, the new one is rejected. With 0, none is ever deleted."
         ),
-    ] = parse_duration("168h")
+    ] = parse_duration("0s")
     compression: Annotated[
         bool, Meta(description="Whether snapshots are compressed with zstd.")
     ] = True

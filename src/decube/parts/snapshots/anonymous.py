@@ -1,8 +1,8 @@
 """The limits of anonymous snapshots: those that a client without credentials makes in guarded mode.
 
 Backup scripts of earlier releases send no token, and nothing tells them from a stranger. So such a
-snapshot displaces only anonymous ones whose retention has ended, which no request can speed up.
-If that makes no room, the new one is rejected. See docs/internals/design/0052.
+snapshot displaces no other, except anonymous ones after a retention that the owner has chosen.
+Without room, the new one is rejected. See docs/internals/design/0052.
 """
 
 from __future__ import annotations

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING, Final
 
 import structlog
@@ -75,7 +76,7 @@ class SnapshotsPart(Part):
         anonymous = AnonymousLimits(
             count_max=settings.anonymous_count_max,
             bytes_max=settings.anonymous_bytes_max,
-            retention_s=settings.anonymous_retention.seconds,
+            retention_s=settings.anonymous_retention.seconds or math.inf,
             directory=location.files.path(FOLDER) if location.files else None,
             scheduled_count=settings.retention_count if settings.enabled else 0,
         )
