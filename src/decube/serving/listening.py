@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import errno
+import logging
 import socket
-
-import structlog
 
 from decube.kit.net.addresses import Address
 from decube.kit.net.ip_families import socket_family_of
 
 BACKLOG = 2048
-_log = structlog.get_logger("decube.api")
+_log = logging.getLogger("decube.api")  # A server opens its ports before it imports structlog.
 
 
 def listen_on(address: Address) -> socket.socket:
@@ -64,7 +63,7 @@ def listen_on_all(address: Address) -> list[socket.socket]:
             if error.errno == errno.EADDRINUSE and not listeners:
                 raise
             if error.errno == errno.EADDRINUSE:
-                _log.warning("another program has an address of the name", error=error.strerror)
+                _log.warning("another program has an address of the name: %s", error.strerror)
     if not listeners:
         raise errors[0]
     return listeners
