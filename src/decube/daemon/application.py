@@ -40,6 +40,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import Exhausted
 from decube.kit.ids import RandomIds
 from decube.kit.log_file import Rotation
+from decube.kit.process.installed_package import installed_package
 from decube.kit.process.memory import trim_heap_periodically
 from decube.kit.tasks import cancel_and_wait
 from decube.model.replication import NOT_REPLICATED
@@ -304,9 +305,11 @@ def _process_tasks(
     metrics: CollectorRegistry,
     data_directory: Path,
 ) -> list[Task]:
-    """Return the tasks of the process itself: health, heap trimming, watchdog, certificates."""
+    """Return the tasks of the process itself: health, heap, package, watchdog, certificates."""
     settings = node.settings
     tasks = [Task("heap-trimming", lambda: trim_heap_periodically(SystemClock()))]
+    node.package_problem = installed_package().check
+    tasks.append(Task("package", installed_package().watch))
     tasks.append(Task("health", HealthSocket(data_directory, node).run))
     if interval_s := watchdog_interval_s():
         tasks.append(Task("watchdog", lambda: ping_watchdog(interval_s)))

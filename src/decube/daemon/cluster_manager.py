@@ -17,6 +17,7 @@ from decube.daemon.process import (
     watchdog_interval_s,
 )
 from decube.kit import logging
+from decube.kit.process.installed_package import installed_package
 from decube.kit.process.memory import release_large_blocks_on_free
 from decube.kit.process.service_manager import notify_systemd
 from decube.kit.supervision import run_supervised
@@ -58,7 +59,7 @@ async def _run_manager_tasks(
     manager = await Manager.open(options, surroundings)
     try:
         async with asyncio.TaskGroup() as group:
-            tasks = [*manager.tasks()]
+            tasks = [*manager.tasks(), Task("package", installed_package().watch)]
             if interval_s := watchdog_interval_s():
                 tasks.append(Task("watchdog", lambda: ping_watchdog(interval_s)))
             running = [group.create_task(run_supervised(task), name=task.name) for task in tasks]

@@ -133,6 +133,9 @@ class NodeState:
         self.keyring_problem: Callable[[], str] = str
         # Returns why the first line of the file with the cluster secret is not used, or "".
         self.secret_warning: Callable[[], str] = str
+        # Returns that the package was replaced on disk, or "". The server stays healthy, because a
+        # load balancer would otherwise drop all servers whose package is installed at once.
+        self.package_problem: Callable[[], str] = str
         # The files with which the owner's commands reach the etcd port, if the server issues them.
         self.etcd_client_files: tuple[Path, ...] = ()
         # Returns the directories of the other servers, with their job logs and snapshots.
@@ -177,7 +180,7 @@ class NodeState:
             conflict=state.conflict,
             apis=self._apis,
             engine=self.settings.store.engine if self.settings.store.backend == "embedded" else "",
-            warnings=self._warnings,
+            warnings=(*self._warnings, *filter(None, [self.package_problem()])),
         )
 
     def stopped(self) -> str:

@@ -12,6 +12,7 @@ NO_LEADER: Final = "NoLeader"
 SECRET_SKIPPED: Final = "SecretSkipped"  # noqa: S105 - a reason
 MAINTENANCE_FAILED: Final = "MaintenanceFailed"
 EARLIER_LOCATION_FAILED: Final = "EarlierLocationFailed"
+PACKAGE_REPLACED: Final = "PackageReplaced"
 FULL_STORE_STEP: Final = (
     "delete data, or raise etcd.quota_backend_bytes; docs/limits.md says when to compact and to "
     "disarm the alarm yourself"

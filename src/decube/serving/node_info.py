@@ -18,7 +18,8 @@ class NodeInfo(msgspec.Struct, frozen=True, kw_only=True):
     no lag. `has_copy` is false for a standby whose promotion would lose data. `conflict` explains
     why this server and another primary reject each other. `apis` has the optional APIs of the
     server: `jobs` and `kubernetes`. `engine` is that of an embedded store, else "".
-    `warnings` say what is lost with one of several servers, or that they share no data.
+    `warnings` say what is lost with one of several servers, that they share no data, or that the
+    server must restart because its package was replaced.
     """
 
     node_id: str

@@ -39,7 +39,10 @@ def test_users_see_only_the_problems_of_what_they_may_read(tmp_path: Path) -> No
         RestClient(owner, 60).call("POST", "/api/v1/runs", body={"job": "release"})
         wait_until(lambda: reasons(owner) == ["AwaitingApproval"], "the run is a problem")
         anonymous = read(node.rest_address)
-        assert (anonymous["warnings"], anonymous["hidden_sources"]) == (0, ["schedules", "runs"])
+        assert (anonymous["warnings"], anonymous["hidden_sources"]) == (
+            0,
+            ["schedules", "runs", "executors"],
+        )
 
         token = json.loads(run("access", "tokens", "create", "ann", "-o", "json"))["token"]
         run("access", "init", "--yes")

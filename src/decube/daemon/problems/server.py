@@ -17,6 +17,7 @@ from decube.model.problems import (
     LEADER_LACKS_PART,
     MAINTENANCE_FAILED,
     NO_LEADER,
+    PACKAGE_REPLACED,
     SECRET_SKIPPED,
     Problem,
 )
@@ -53,6 +54,7 @@ def server_problem_sources(
     async def find_own() -> list[Problem]:
         problems = [*find_server_problems(node), *find_storage_problems(node.storage_problem)]
         problems += (*find_leader_problems(node), *find_secret_problems(node))
+        problems += find_package_problems(node)
         if statistics is not None and not node.stopped() and not node.alarm():
             quota_bytes = node.settings.etcd.quota_backend_bytes
             problems += find_quota_problems(statistics()["db_size_bytes"], quota_bytes)
@@ -126,6 +128,20 @@ def find_secret_problems(node: NodeState) -> Iterator[Problem]:
             reason=SECRET_SKIPPED,
             message=warning,
             next_step=CONFIRM_HINT,
+        )
+
+
+def find_package_problems(node: NodeState) -> Iterator[Problem]:
+    """Yield a warning if the server's package was replaced on disk."""
+    if problem := node.package_problem():
+        yield Problem(
+            kind="Server",
+            resource="nodeinfo",
+            name=node.settings.node.id,
+            severity="warning",
+            reason=PACKAGE_REPLACED,
+            message=problem,
+            next_step="restart the servers one at a time; their jobs and containers continue",
         )
 
 

@@ -15,6 +15,7 @@ from decube.model.problems import (
     LEADER_LACKS_PART,
     MAINTENANCE_FAILED,
     NO_LEADER,
+    PACKAGE_REPLACED,
     SECRET_SKIPPED,
     Problem,
     ProblemList,
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
     from decube.doctor.target import Target
 
 WORKLOADS_CHECK: Final = "cluster/workloads"
-_SOURCES: Final = ("kubernetes", "schedules", "runs", "issuers", "roles")
+_SOURCES: Final = ("kubernetes", "schedules", "runs", "executors", "issuers", "roles")
 """Other checks apply the rules of the other sources, and of nodes, also without a server."""
 _SERVER_REASONS: Final = (
     SECRET_SKIPPED,
@@ -35,6 +36,7 @@ _SERVER_REASONS: Final = (
     LEADER_LACKS_PART,
     MAINTENANCE_FAILED,
     NO_LEADER,
+    PACKAGE_REPLACED,
 )
 """The server's own problems that no other check can see."""
 _READ_MAX: Final = 1000

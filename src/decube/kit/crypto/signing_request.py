@@ -10,6 +10,8 @@ import json
 import sys
 from typing import NamedTuple
 
+from decube.kit.errors import Unavailable
+from decube.kit.process.installed_package import installed_package
 from decube.kit.process.interpreter import python_command
 from decube.kit.process.subprocesses import run_program
 
@@ -25,7 +27,10 @@ async def create_signing_request(private_key: str = "") -> SigningRequest:
     """Return a CSR for an EC key, or for a new one if there is none. Raises `Unavailable`."""
     if "cryptography.x509" in sys.modules:
         return _sign_request(private_key)
-    output = await run_program(*python_command("-m", __name__), text=private_key)
+    try:
+        output = await run_program(*python_command("-m", __name__), text=private_key)
+    except Unavailable as error:
+        raise Unavailable(installed_package().explain(error.message)) from error
     return SigningRequest(*json.loads(output))
 
 

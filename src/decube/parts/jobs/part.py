@@ -228,7 +228,7 @@ class JobsPart(Part):
         )
 
     def problem_sources(self) -> tuple[ProblemSource, ...]:
-        """Return the sources `schedules` and `runs`."""
+        """Return the sources `schedules`, `runs` and `executors`."""
         problems = JobProblems(self.services, self._storage, self._clock)
         admits = self.services.access.admits
 
@@ -236,9 +236,14 @@ class JobsPart(Part):
             of_locations = await self._locations.find_problems(LOGS_FOLDER, "runs")
             return [*await problems.of_runs(), *of_locations]
 
+        sources = {
+            "schedules": problems.of_schedules,
+            "runs": of_runs,
+            "executors": problems.of_executors,
+        }
         return tuple(
             ProblemSource(name=name, find=find, permission=Permission("list", name), admits=admits)
-            for name, find in (("schedules", problems.of_schedules), ("runs", of_runs))
+            for name, find in sources.items()
         )
 
     def health_problem(self) -> str:

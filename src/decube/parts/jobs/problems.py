@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.tasks import cooperative_batches
-from decube.model.problems import Problem
+from decube.model.problems import PACKAGE_REPLACED, Problem
 from decube.model.run_states import FAILED_RUN_STATES
 from decube.model.timestamps import rfc3339
 from decube.parts.jobs.notifications.failures import DeliveryFailure, list_failures
@@ -78,6 +78,24 @@ class JobProblems:
             waiting += (find_waiting_run(run, reason_of, now) for run in runs)
         undelivered = map(_delivery_problem, await list_failures(self._storage.store, now))
         return [*paused, *filter(None, waiting), *find_failed_runs(failed, now), *undelivered]
+
+    async def of_executors(self) -> list[Problem]:
+        """Return a warning for each executor whose package was replaced on disk."""
+        sessions = self._services.dispatcher.sessions.cache
+        await sessions.wait_until_loaded()
+        return [
+            Problem(
+                kind="Executor",
+                resource="executors",
+                name=entry.view.metadata.name,
+                severity="warning",
+                reason=PACKAGE_REPLACED,
+                message="DeCube's package was replaced while it ran, so its later jobs can fail",
+                next_step="restart it once `decube executor list` shows that it runs no job",
+            )
+            for entry in sessions.entries()
+            if entry.view.status.is_package_replaced
+        ]
 
     async def _without_missed_times(self, runs: list[Run]) -> list[Run]:
         """Leave out the runs that record the missed times of a schedule which is a problem too."""

@@ -161,12 +161,14 @@ class WorkRequest(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
     A newer poll of the same session ends the waiting one, which then gets no runs. `reports` are
     stored before the wait, so an executor of short jobs needs only one request per batch.
+    `is_package_replaced` means that the executor's package has changed on disk since its start.
     """
 
     session: str
     free: int = 0
     wait_seconds: float = 10.0
     reports: tuple[Report, ...] = ()
+    is_package_replaced: bool = False
 
 
 class Work(msgspec.Struct, frozen=True):

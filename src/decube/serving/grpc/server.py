@@ -18,6 +18,7 @@ import structlog
 from decube.kit.clock import SystemClock
 from decube.kit.grpc.status import StatusCode
 from decube.kit.net.addresses import ALL_INTERFACES, Address
+from decube.kit.process.installed_package import installed_package
 from decube.kit.tasks import cancel_and_wait
 from decube.serving.grpc.app import METADATA_BYTES_MAX, GrpcApplication
 from decube.serving.grpc.metrics import GrpcMetrics
@@ -95,7 +96,8 @@ class GrpcServer:
                 self._loading = asyncio.create_task(self._load_router(), name="grpc-router")
             await asyncio.shield(self._loading)
         if self._router is None:
-            raise CallError(StatusCode.UNAVAILABLE, "cannot load the API: see the server's log")
+            reason = installed_package().check() or "see the server's log"
+            raise CallError(StatusCode.UNAVAILABLE, f"cannot load the API: {reason}")
         return self._router
 
     async def _load_router(self) -> None:

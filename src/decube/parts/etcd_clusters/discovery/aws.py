@@ -14,6 +14,7 @@ import msgspec
 
 from decube.kit.errors import Invalid, Unavailable
 from decube.kit.net.addresses import Address
+from decube.kit.process.installed_package import installed_package
 from decube.kit.process.interpreter import python_command
 from decube.parts.etcd_clusters.process.child_process import run
 
@@ -75,7 +76,8 @@ class Ec2Discovery:
         try:
             response = msgspec.json.decode(result.output, type=LookupResponse)
         except msgspec.DecodeError as error:
-            raise Unavailable(f"the search at AWS failed: {result.reason}") from error
+            failure = installed_package().explain(f"the search at AWS failed: {result.reason}")
+            raise Unavailable(failure) from error
         if response.invalid:
             raise Invalid(response.invalid, field="discovery")
         if response.unavailable:

@@ -15,6 +15,7 @@ import structlog
 
 from decube.kit.errors import Invalid
 from decube.kit.files import FileSignature, file_signature
+from decube.kit.process.installed_package import installed_package
 from decube.kit.process.interpreter import python_command
 from decube.parts.etcd_clusters.pki.certificates import REPLACE_CA, ROLES, files_of
 from decube.parts.etcd_clusters.pki.expiry import expiry_of
@@ -100,7 +101,7 @@ class CertificateRenewer:
         except OSError as error:
             return f"cannot issue certificates: {error}"
         except msgspec.DecodeError:
-            return f"cannot issue certificates: {result.reason}"
+            return installed_package().explain(f"cannot issue certificates: {result.reason}")
         if response.renewed:
             _log.info("issued certificates", files=", ".join(response.renewed))
         return response.problem

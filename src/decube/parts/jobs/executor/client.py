@@ -14,6 +14,7 @@ from decube.client.responses import error_from_response, unexpected_response
 from decube.kit.boot_clock import seconds_since_boot
 from decube.kit.errors import Unauthenticated
 from decube.kit.http.messages import is_success
+from decube.kit.process.installed_package import installed_package
 from decube.parts.jobs.protocol import (
     LogAppends,
     LogOutcomes,
@@ -105,7 +106,11 @@ class ExecutorClient:
     ) -> tuple[Work, float]:
         """Long-poll for attempts to start and to stop, sending status reports along."""
         request = WorkRequest(
-            session=session, free=free, wait_seconds=wait_s, reports=tuple(reports)
+            session=session,
+            free=free,
+            wait_seconds=wait_s,
+            reports=tuple(reports),
+            is_package_replaced=bool(installed_package().problem),
         )
         grace_s = _FAILOVER_S if self._http.can_fail_over else _TIMEOUT_S
         return await self._post(f"{self._path}/work", request, _WORK_DECODER, wait_s + grace_s)

@@ -17,6 +17,7 @@ from decube.kit import logging
 from decube.kit.backoff import Backoff
 from decube.kit.errors import Conflict, Unavailable
 from decube.kit.log_file import Rotation, reopen_logs
+from decube.kit.process.installed_package import installed_package
 from decube.kit.process.open_files import raise_open_file_limit
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.jobs.executor.client import ExecutorClient, TokenSource
@@ -56,6 +57,7 @@ def run(options: ExecutorOptions) -> int:
         output=options.log_output,
         rotation=Rotation(max_size_bytes=options.log_bytes_max),
     )
+    installed_package()  # before the wait for a server
     if options.capacity * options.count > _JOBS_WITH_DEFAULT_FILES_MAX:
         raise_open_file_limit()
     user = options.job_user()
@@ -109,10 +111,11 @@ async def _run_executors(options: ExecutorOptions, instance: str, user: JobUser 
     loop.add_signal_handler(signal.SIGHUP, stop if sys.stderr.isatty() else reopen_logs)
     tracking = asyncio.create_task(servers.run(), name="servers")
     checking = asyncio.create_task(drain_without_directory(), name="data-directory")
+    watching = asyncio.create_task(installed_package().watch(), name="package")
     try:
         await asyncio.gather(*(executor.run() for executor in executors))
     finally:
-        await cancel_and_wait(tracking, checking)
+        await cancel_and_wait(tracking, checking, watching)
         http.close()
 
 

@@ -19,6 +19,7 @@ from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Invalid, Unauthenticated, Unavailable
 from decube.kit.exit_codes import StartFailure
 from decube.kit.process.directory_lock import lock_directory
+from decube.kit.process.installed_package import installed_package
 from decube.kit.process.memory import (
     freeze_startup_objects,
     release_free_memory,
@@ -27,6 +28,7 @@ from decube.kit.process.memory import (
 from decube.kit.process.open_files import raise_open_file_limit
 from decube.kit.process.signals import run_until_signal
 from decube.kit.supervision import NamedTask, run_supervised
+from decube.model.problems import PACKAGE_REPLACED
 from decube.parts.orchestrator.agent.api_servers import ApiServerAddressTracker
 from decube.parts.orchestrator.agent.certificate_rotation import ClientCertificateManager
 from decube.parts.orchestrator.agent.cluster_networks import ClusterNetworkConfigLoader
@@ -76,7 +78,11 @@ from decube.parts.orchestrator.agent.streams.server import PodStreamingServer
 from decube.parts.orchestrator.agent.volumes.local import LocalPathVolumeManager
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.version import GIT_VERSION
-from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
+from decube.parts.orchestrator.node_state.problems import (
+    AGENT_DEGRADED,
+    NodeProblemTracker,
+    NodeProblemType,
+)
 from decube.parts.orchestrator.node_state.services import ServiceAndEndpointInformers
 
 if TYPE_CHECKING:
@@ -94,6 +100,7 @@ GC_THRESHOLDS: Final = (5_000, 20, 20)
 """The thresholds of Python's garbage collector, for `gc.set_threshold`."""
 _POD_IPS_MAX: Final = 253
 _MEMORY_RELEASE_INTERVAL_S: Final = 60.0
+_PACKAGE_REPLACED: Final = NodeProblemType(AGENT_DEGRADED, PACKAGE_REPLACED)
 _log = structlog.get_logger("decube.agent")
 
 
@@ -104,6 +111,7 @@ def run(client_config: ClientConfig, options: AgentOptions, ready: Callable[[str
     use_single_malloc_arena()
     raise_open_file_limit()  # Each watch of a pod is a relayed connection.
     os.umask(0o022)  # As under systemd: the users of pods must enter a new `hostPath`.
+    installed_package()  # before the wait for a server
     with lock_directory(options.data, "an agent"):
         options = _with_cni_choice(options)
         save_node_name(options.data, options.name)
@@ -340,10 +348,17 @@ class _NodeAgent:
             "registries": partial(images.watch_registry_config_file, node.retry_image_pulls),
             "image-archives": partial(images.watch_image_archives, node.retry_image_pulls),
             "memory": partial(_malloc_trim_periodically, self._clock),
+            "package": partial(installed_package().watch, self._report_package_problem),
             "garbage-collection": self._collector.run,
             "streams": PodStreamingServer(servers, node, self.kubelet_api).run,
             **self._network_tasks(handover, reserved),
         }
+
+    def _report_package_problem(self, problem: str) -> None:
+        if problem:
+            self.problems.report(_PACKAGE_REPLACED, f"{problem}; its containers continue")
+        else:
+            self.problems.clear(_PACKAGE_REPLACED)
 
     def _network_tasks(
         self, handover: InheritedListeningSockets | None, reserved: ReservedAddressTracker

@@ -56,6 +56,9 @@ IMAGES_DEGRADED: Final = NodeConditionDefinition(
 RESERVATION_DEGRADED: Final = NodeConditionDefinition(
     "ReservationDegraded", "ReservationEnforced", "pods cannot take what is reserved for the system"
 )
+AGENT_DEGRADED: Final = NodeConditionDefinition(
+    "AgentDegraded", "PackageUnchanged", "the agent runs the package that is installed"
+)
 _COMMON_CONDITIONS: Final = (
     NETWORK_DEGRADED,
     PROXY_DEGRADED,
@@ -64,6 +67,7 @@ _COMMON_CONDITIONS: Final = (
     ORPHANED_VOLUMES,
     IMAGES_DEGRADED,
     RESERVATION_DEGRADED,
+    AGENT_DEGRADED,
 )
 
 

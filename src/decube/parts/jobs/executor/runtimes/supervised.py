@@ -25,6 +25,7 @@ import decube
 from decube.kit.backoff import Backoff
 from decube.kit.errors import DecubeError, Internal, Unavailable
 from decube.kit.net.unix_sockets import bind_private_socket, short_socket_path
+from decube.kit.process.installed_package import installed_package
 from decube.kit.release import user_environment
 from decube.kit.secret_encodings import secret_encodings
 from decube.kit.tasks import wait_at_most
@@ -133,9 +134,8 @@ class SupervisedRuntime:
             except ConnectionError:  # an earlier executor's supervisor has just exited
                 if not tries_left:
                     log = self._directory / "guard.log"
-                    raise Internal(
-                        f"the supervisor of the jobs does not start: see {log}"
-                    ) from None
+                    reason = installed_package().check() or f"see {log}"
+                    raise Internal(f"the supervisor of the jobs does not start: {reason}") from None
             else:
                 break
         pending = [

@@ -279,6 +279,8 @@ class Dispatcher:
         labels = self.labels.admitted(executor.metadata.labels, granted)
         if labels != executor.metadata.labels:
             executor = await self.sessions.relabel(executor, labels)
+        if request.is_package_replaced != executor.status.is_package_replaced:
+            await self.sessions.mark_package(executor, is_replaced=request.is_package_replaced)
         free = min(request.free, executor.spec.capacity, _ASSIGNMENTS_PER_POLL_MAX)
         poll = LongPoll(offered_labels(executor), request.session, free)
         wait_s_max = executor.status.lease_seconds * _LONG_POLL_LEASE_FRACTION

@@ -19,7 +19,7 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from decube.kit.errors import AlreadyExists, Conflict, Corrupt, Invalid, NotFound
+from decube.kit.errors import AlreadyExists, Conflict, Corrupt, DecubeError, Invalid, NotFound
 from decube.model.labels import validate_labels
 from decube.model.metadata import ObjectMeta, Resource
 from decube.objects.cache import Cache
@@ -67,6 +67,7 @@ class ExecutorStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     session: str = ""
     lease_seconds: int = TTL_S_DEFAULT
     is_resuming: bool = False
+    is_package_replaced: bool = False
 
 
 class Executor(Resource, frozen=True, rename="camel", omit_defaults=True):
@@ -220,6 +221,17 @@ class ExecutorSessions:
             return replace(current, status=replace(current.status, is_resuming=False))
 
         with contextlib.suppress(NotFound):
+            await self._objects.update("", executor.metadata.name, change)
+
+    async def mark_package(self, executor: Executor, *, is_replaced: bool) -> None:
+        """Record whether an executor's package was replaced on disk, for the list of problems."""
+
+        def change(current: Executor) -> Executor:
+            if current.status.session != executor.status.session:
+                return current
+            return replace(current, status=replace(current.status, is_package_replaced=is_replaced))
+
+        with contextlib.suppress(DecubeError):  # The next poll retries, as on a full store.
             await self._objects.update("", executor.metadata.name, change)
 
     async def relabel(self, executor: Executor, labels: dict[str, str]) -> Executor:
