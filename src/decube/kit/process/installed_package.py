@@ -50,8 +50,10 @@ class InstalledPackage:
     def check(self) -> str:
         """Return the problem with its remedy if the package is replaced or removed, else ""."""
         if (versions := list(map(_file_version, self._witnesses))) != self._versions:
-            self._versions, self.problem = versions, ""
-            if self._fingerprint() != self._original:
+            self._versions = versions
+            if self._fingerprint() == self._original:
+                self.problem = ""
+            elif not self.problem:
                 self.problem = (
                     f"DeCube's package in {self._directory} was replaced while this process ran, "
                     "so its helper processes and later imports can fail; restart it"
