@@ -176,6 +176,48 @@ def test_a_vanished_directory_starts_empty_only_on_request(cluster: Cluster) -> 
     assert not volume.file.parent.exists()
 
 
+def lose_files(cluster: Cluster, volume: Volume, metadata: dict[str, object]) -> None:
+    """While the agent is stopped, remove a volume's files, and give it older metadata."""
+    cluster.agents[0].stop()
+    shutil.rmtree(volume.file.parent)
+    patch = json.dumps({"metadata": metadata})
+    cluster.kubectl("patch", "pv", volume.name, "--type=merge", "-p", patch)
+
+
+def test_a_restore_from_before_the_first_use_does_not_hide_lost_files(cluster: Cluster) -> None:
+    """The volume was `Pending` again, so its pod got an empty directory."""
+    volume = write_volume(cluster, "rewound")
+    unused = {"volumes.decube.io/state": "Pending", "volumes.decube.io/generation": "0"}
+    lose_files(cluster, volume, {"annotations": unused})
+    cluster.agents[0].start()
+    start_pod(cluster, "rewound")
+    cluster.wait_for_event("rewound", f"decube volumes recreate {volume.name}")
+    assert not volume.file.parent.exists()
+    volumes(cluster, "recreate", volume.name)
+    assert not in_pod(cluster, "rewound", "ls /data")
+    cluster.delete_pods("rewound")
+
+
+@pytest.mark.parametrize("is_unused", [False, True])
+def test_an_older_volume_gets_a_directory_only_if_it_never_had_one(
+    cluster: Cluster, *, is_unused: bool
+) -> None:
+    claim = "never-used" if is_unused else "lost-earlier"
+    volume = write_volume(cluster, claim)
+    states = dict.fromkeys(("volumes.decube.io/state", "volumes.decube.io/generation"))
+    lose_files(cluster, volume, {"annotations": states})
+    data = cluster.agents[0].directory / "data"
+    (data / "storage-records" / f"{volume.name}.json").unlink()
+    for name in ("storage", "pods") if is_unused else ():
+        os.utime(data / name, (0, 0))
+    cluster.agents[0].start()
+    start_pod(cluster, claim)
+    cluster.wait_for_event(claim, "EmptyVolumeCreated" if is_unused else "volumes recreate")
+    assert volume.file.parent.exists() is is_unused
+    cluster.kubectl("delete", "pod,pvc", claim)
+    wait_until_gone(cluster, volume)
+
+
 def test_a_node_only_reports_about_its_own_volumes(cluster: Cluster) -> None:
     volume = write_volume(cluster, "guarded")
     as_one = ("--kubeconfig", str(cluster.agents[0].kubeconfig))

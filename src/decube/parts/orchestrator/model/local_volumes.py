@@ -8,7 +8,7 @@ until the files are gone:
 
 Restoring a backup can bring an old deletion request back. So the agent increments a generation
 whenever a volume's use changes, in the annotation `GENERATION` and on its disk. It keeps the files
-if the request has a lower generation.
+if the request has a lower generation, and creates no directory for a `Pending` with a lower one.
 """
 
 from __future__ import annotations

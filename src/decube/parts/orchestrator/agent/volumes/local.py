@@ -220,10 +220,7 @@ class LocalPathVolumeManager:
             await asyncio.to_thread(storage.create, name)
         elif plan.state == VolumeDirectoryState.MISSING:
             self._missing[name] = f"{storage.path(name)} is missing"
-        annotations = {STATE: str(plan.state)}
-        if plan.record is not None:
-            annotations[GENERATION] = str(plan.record.generation)
-        metadata = volume["metadata"]
+        metadata, annotations = volume["metadata"], plan.annotations()
         if not annotations.items() <= metadata["annotations"].items():
             patch = {"resourceVersion": metadata["resourceVersion"], "annotations": annotations}
             await self._api.patch(PERSISTENT_VOLUMES, "", name, {"metadata": patch})
@@ -249,10 +246,23 @@ class LocalPathVolumeManager:
 
 
 class DesiredVolumeDirectoryState(NamedTuple):
-    """Whether a local PersistentVolume's directory should exist, and the metadata to save."""
+    """Whether a local PersistentVolume's directory should exist, and the metadata to save.
+
+    `generation` is what a restored volume without a directory catches up to, else 0.
+    """
 
     state: VolumeDirectoryState
     record: OnDiskVolumeRecord | None = None
+    generation: int = 0
+
+    def annotations(self) -> dict[str, str]:
+        """Return what the agent reports in the PersistentVolume."""
+        annotations = {STATE: str(self.state)}
+        if self.record is not None:
+            annotations[GENERATION] = str(self.record.generation)
+        elif self.generation:
+            annotations[GENERATION] = str(self.generation)
+        return annotations
 
 
 def compute_desired_directory_state(
@@ -275,14 +285,18 @@ def compute_desired_directory_state(
         return DesiredVolumeDirectoryState(
             VolumeDirectoryState.KEPT if exists and is_restored else VolumeDirectoryState.DELETED
         )
+    is_same = (current.claim_uid, current.policy) == (last.claim_uid, last.policy)
+    # If a restore has undone a Retain or an adoption, an older generation keeps the files safe.
+    stays_behind = is_restored and not is_same and current.policy == "Delete"
+    if not exists and generation < (newest := last.generation - stays_behind):
+        # A restored `Pending` precedes the volume's use. A later `recreate` has this generation.
+        return DesiredVolumeDirectoryState(VolumeDirectoryState.MISSING, generation=newest)
     is_pending = is_unused or volume_directory_state(volume) == VolumeDirectoryState.PENDING
     if not exists and not is_pending:
         return DesiredVolumeDirectoryState(VolumeDirectoryState.MISSING)
     if not exists and not pod_uid:
         return DesiredVolumeDirectoryState(VolumeDirectoryState.PENDING)
-    is_same = (current.claim_uid, current.policy) == (last.claim_uid, last.policy)
-    if is_restored and not is_same and current.policy == "Delete":
-        # A restore has undone a Retain or an adoption. The old generation keeps the files safe.
+    if stays_behind:
         return DesiredVolumeDirectoryState(VolumeDirectoryState.PRESENT)
     pod_uid = pod_uid or last.pod_uid
     is_changed = not is_same or pod_uid != last.pod_uid

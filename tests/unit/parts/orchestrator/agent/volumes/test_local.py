@@ -84,6 +84,20 @@ def test_only_a_pending_volume_gets_an_empty_directory() -> None:
     )
 
 
+@pytest.mark.parametrize(("policy", "generation"), [("Delete", 3), ("Retain", 2)])
+def test_a_restored_pending_volume_whose_files_are_lost_waits_for_a_request(
+    policy: str, generation: int
+) -> None:
+    """Its pod silently got an empty directory. An undone `Retain` must still protect the files."""
+    record = OnDiskVolumeRecord(generation=3, claim_uid="claim", policy=policy)
+    restored = volume("Bound", generation=0, state=VolumeDirectoryState.PENDING)
+    plan = compute_desired_directory_state(restored, record, exists=False, pod_uid="pod")
+    assert plan == (VolumeDirectoryState.MISSING, None, generation)
+    recreated = volume("Bound", generation=generation, state=VolumeDirectoryState.PENDING)
+    plan = compute_desired_directory_state(recreated, record, exists=False, pod_uid="pod")
+    assert plan.state == VolumeDirectoryState.PRESENT
+
+
 def test_a_restored_volume_catches_up_unless_it_was_retained_since() -> None:
     restored = volume("Bound", generation=1)
     record = compute_desired_directory_state(restored, RECORD, exists=True).record
