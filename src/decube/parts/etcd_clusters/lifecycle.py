@@ -157,7 +157,7 @@ class MemberLifecycle:
         if process is None:
             return False
         # A single member has no followers, and its restart would stop the cluster.
-        size = self._disk.database_bytes if self._machines.desired_size(0) > 1 else 0
+        size = self._disk.database_bytes if self._machines.running_urls() else 0
         member = with_catchup_entries(self._options.member, size, process.arguments)
         desired = command_line(member, None, Version.parse(process.version))
         return settings_of(desired) != settings_of(
