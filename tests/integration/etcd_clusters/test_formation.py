@@ -102,8 +102,15 @@ def test_an_etcd_that_a_killed_manager_has_stopped_continues(tmp_path: Path) -> 
         cluster.wait_until_complete()
 
 
+def test_initial_peers_bootstrap_while_discovery_fails(tmp_path: Path) -> None:
+    with managed_cluster(tmp_path) as cluster:
+        cluster.common["discovery"] |= {"type": "file", "file": str(tmp_path / "absent")}
+        cluster.form()
+        assert all(machine.logged("relies on initialPeers alone") for machine in cluster.machines)
+
+
 @pytest.mark.slow
-def test_initial_peers_bootstrap_and_recover_while_discovery_fails(tmp_path: Path) -> None:
+def test_initial_peers_recover_from_a_backup_while_discovery_fails(tmp_path: Path) -> None:
     """They waited for discovery, although all of them responded."""
     with managed_cluster(tmp_path) as cluster:
         cluster.common["discovery"] |= {"type": "file", "file": str(tmp_path / "absent")}
@@ -111,7 +118,6 @@ def test_initial_peers_bootstrap_and_recover_while_discovery_fails(tmp_path: Pat
         cluster.common["restore"] = "auto"
         (tmp_path / "backups").mkdir()
         cluster.form()
-        assert all(machine.logged("relies on initialPeers alone") for machine in cluster.machines)
         cluster.put("kept", "yes")
         cluster.machines[0].run("snapshot")
         for machine in cluster.machines:

@@ -120,6 +120,20 @@ async def test_only_a_new_boot_id_is_a_reboot(lab: Lab) -> None:
     assert lab.reasons() == ["Starting", "Rebooted"]
 
 
+@pytest.mark.parametrize(("version", "kept"), [("v1+decube", "2"), ("v1+decube.0.1.0", None)])
+async def test_only_an_upgrade_copies_an_allocatable_resource_to_the_capacity(
+    lab: Lab, version: str, kept: str | None
+) -> None:
+    lab.api.create.side_effect = AlreadyExists("one")
+    status = {"nodeInfo": {"kubeletVersion": version}, "allocatable": {"example.com/a": "2"}}
+    lab.api.get.return_value = {"metadata": {}, "status": status}
+    await lab.updater.register()
+    (written,) = lab.written()
+    assert (
+        written["capacity"].get("example.com/a") == written["allocatable"]["example.com/a"] == kept
+    )
+
+
 async def test_a_reboot_is_recorded_even_if_the_response_to_the_status_is_lost(lab: Lab) -> None:
     """The next attempt found the new boot id, so there was no event."""
     lab.api.create.side_effect = AlreadyExists("one")

@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.store.backends import embedded
 
+from decube.access.users import OWNER, User
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Unavailable
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.bootstrap import create_system_objects
 from decube.parts.orchestrator.migrations.runner import migrate_objects
 from decube.parts.orchestrator.model import kinds
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.flow_control import AUTO_UPDATE
 from decube.parts.orchestrator.model.metadata import key_of
 from decube.parts.orchestrator.model.volumes import LOCAL_PROVISIONER, PROVISIONED_BY
+from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
 from decube.parts.orchestrator.registry.upgrade_marks import MARK_PREFIX
@@ -221,3 +224,21 @@ async def test_a_malformed_object_fails_alone_and_is_tried_again() -> None:
                 "cronjob/broken -n default in cron-rules": "KeyError"
             }
         assert await cluster.spec(BUDGETS, "fine") == {"minAvailable": 0}
+
+
+@pytest.mark.parametrize(
+    ("cidr", "user", "is_released"),
+    [("10.50.0.0/24", None, True), ("10.50.0.0/24", OWNER, False), ("10.240.7.0/24", None, False)],
+)
+async def test_only_a_controller_releases_a_pod_cidr_and_only_one_outside_of_the_pod_network(
+    cidr: str, user: User | None, *, is_released: bool
+) -> None:
+    async with new_cluster() as cluster:
+        spec = {"podCIDR": cidr, "podCIDRs": [cidr]}
+        await cluster.put(kinds.NODES, "one", {"spec": spec, "status": {}})
+        assert await cluster.migrate() == {}
+        options = WriteOptions(user=user)
+        with nullcontext() if is_released else pytest.raises(StatusError, match="podCIDR"):
+            await cluster.registry.update(
+                kinds.NODES, ("", "one"), lambda node: {**node, "spec": {}}, options
+            )
