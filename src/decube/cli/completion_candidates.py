@@ -115,19 +115,23 @@ class CommandLine:
         """The address of the server that the options or variables select."""
         return self.options.get("--address") or environ.get("DECUBE_ADDRESS") or DEFAULT_ADDRESS
 
+    @property
+    def token_file(self) -> Path | None:
+        """The value of `--token-file`."""
+        return self._path("--token-file")
+
     def client(self) -> RestClient:
         """Return a client for the server that the options or variables select."""
-
-        def path(option: str, variable: str) -> Path | None:
-            text = self.options.get(option) or environ.get(variable)
-            return expand_home(Path(text)) if text else None
-
         tls = ClientTls(
-            cacert=path("--cacert", "DECUBE_CACERT"),
-            cert=path("--cert", "DECUBE_CERT"),
-            key_file=path("--key", "DECUBE_KEY"),
+            cacert=self._path("--cacert", "DECUBE_CACERT"),
+            cert=self._path("--cert", "DECUBE_CERT"),
+            key_file=self._path("--key", "DECUBE_KEY"),
         )
-        return open_client(self.address, TIMEOUT_S, tls, path("--token-file", ""))
+        return open_client(self.address, TIMEOUT_S, tls, self.token_file)
+
+    def _path(self, option: str, variable: str = "") -> Path | None:
+        text = self.options.get(option) or environ.get(variable)
+        return expand_home(Path(text)) if text else None
 
 
 def print_candidates(arguments: Sequence[str]) -> int:

@@ -9,9 +9,11 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.cli import InnerCli
+from tests.support.network.http_server import responding, send
 from tests.support.network.loopback_only import LoopbackOnly
 from tests.support.orchestrator.server import Orchestrator
 
+from decube.cli import server_selection
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.client.rest import DEFAULT_ADDRESS
@@ -108,6 +110,25 @@ def test_another_cluster_than_the_local_one_is_named(
     done = shell(local, other.kubeconfig)("apply", "-f", "-", typed=MAP % "d")
     assert f"using https://{other.kubernetes_address} of KUBECONFIG, not the DeCube" in done.stderr
     assert (has_map(local, "d"), has_map(other, "d")) == (False, True)
+
+
+def test_a_machine_without_a_server_uses_the_kubeconfig(
+    other: Orchestrator, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """On a machine that had joined a cluster, the search for the local server ended the command."""
+    monkeypatch.setattr(server_selection, "_INSTALLATION_RECORD", tmp_path)
+    for name in ("_INSTALLED_SETTINGS", "_SYSTEM_DATA"):
+        monkeypatch.setattr(server_selection, name, tmp_path / "absent")
+    assert "not one of its" in shell(other, "", DECUBE_NODE_DATA_DIR="")("get", "ns").stderr
+    done = shell(other, other.kubeconfig, DECUBE_NODE_DATA_DIR="")("get", "ns")
+    assert (done.returncode, done.stderr) == (0, "")
+
+
+@pytest.mark.parametrize("body", [b"{}", b"[]"])
+def test_another_program_is_not_taken_for_the_server(other: Orchestrator, body: bytes) -> None:
+    with responding(lambda request: send(request, body)) as address:
+        done = shell(other, other.kubeconfig, DECUBE_ADDRESS=address)("get", "ns")
+    assert "responded with the JSON of another API" in done.stderr
 
 
 @pytest.mark.parametrize(("content", "code"), [(None, 0), ("", 0), ("contexts: []", 0), ("[", 2)])

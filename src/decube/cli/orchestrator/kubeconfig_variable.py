@@ -10,11 +10,14 @@ One that selects no cluster, such as a deleted file, never applies.
 """
 
 import os
+from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 from urllib.parse import urlsplit
 
+from decube.client.responses import unexpected_response
 from decube.client.rest import DEFAULT_ADDRESS
 from decube.client.routes import KUBERNETES_MOUNT
+from decube.client.tokens import is_token_given
 from decube.kit.errors import DecubeError, Invalid, Unimplemented
 
 if TYPE_CHECKING:
@@ -31,6 +34,11 @@ class ServerSelector(Protocol):
     @property
     def address(self) -> str:
         """The address from `--address` or `DECUBE_ADDRESS`, else `DEFAULT_ADDRESS` itself."""
+        ...
+
+    @property
+    def token_file(self) -> Path | None:
+        """The value of `--token-file`."""
         ...
 
     def client(self) -> "RestClient":
@@ -54,7 +62,7 @@ def kubeconfigs_from_environment(server: ServerSelector) -> str:
     # An explicit `--address` is a different object than the default, even if it is equal.
     is_default = server.address is DEFAULT_ADDRESS
     is_explicit = not is_default and server.address != os.environ.get("DECUBE_ADDRESS")
-    return "" if is_explicit or server.client().is_token_given else paths
+    return "" if is_explicit or is_token_given(server.token_file) else paths
 
 
 def choose_kubeconfigs(server: ServerSelector) -> KubeconfigChoice:
@@ -71,9 +79,9 @@ def choose_kubeconfigs(server: ServerSelector) -> KubeconfigChoice:
         if is_default and not isinstance(error, NoCurrentCluster):
             raise  # a damaged file may be meant for another cluster
         return KubeconfigChoice("", f"using the DeCube server, because {error.message}")
-    client = server.client()
     if is_default:
-        return _prefer_kubeconfigs(paths, cluster, client)
+        return _prefer_kubeconfigs(paths, cluster, server)
+    client = server.client()
     if _is_cluster_of(client, cluster):
         return KubeconfigChoice(paths)
     return KubeconfigChoice(
@@ -84,10 +92,11 @@ def choose_kubeconfigs(server: ServerSelector) -> KubeconfigChoice:
 
 
 def _prefer_kubeconfigs(
-    paths: str, cluster: "ClusterLocation", client: "RestClient"
+    paths: str, cluster: "ClusterLocation", server: ServerSelector
 ) -> KubeconfigChoice:
-    client.timeout_s = min(client.timeout_s, _PROBE_TIMEOUT_S)
     try:
+        client = server.client()
+        client.timeout_s = min(client.timeout_s, _PROBE_TIMEOUT_S)
         if _is_cluster_of(client, cluster):
             return KubeconfigChoice(paths)
     except DecubeError:
@@ -113,6 +122,8 @@ def _is_cluster_of(client: "RestClient", cluster: "ClusterLocation") -> bool:
         details = read_connection_details(client)
     except Unimplemented:
         return False
+    if not _has_ca(details):
+        raise unexpected_response("the JSON of another API")  # many programs use port 8080
     if cluster.ca.strip() != details["certificate_authority"].encode().strip():
         return False
     listed = [details["address"]]
@@ -122,6 +133,10 @@ def _is_cluster_of(client: "RestClient", cluster: "ClusterLocation") -> bool:
     host = "localhost" if client.is_local else client.destination.host
     known.add((host, _endpoint(details["address"])[1]))
     return not known.isdisjoint(map(_endpoint, cluster.urls))
+
+
+def _has_ca(details: object) -> bool:
+    return isinstance(details, dict) and "certificate_authority" in details
 
 
 def _endpoint(url: str) -> tuple[str | None, int]:
