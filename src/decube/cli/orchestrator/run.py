@@ -51,7 +51,7 @@ def run(
 
     Write the container's options after --. An unknown option directly after the
     image goes to the container with a warning, unless it is a misspelled option of
-    this command or --image is given.
+    this command or one of kubectl's, such as --dry-run, or --image is given.
 
     To run a published job on an executor, use `decube jobs run`.
 

@@ -24,6 +24,8 @@ def errors_of_run(typed: str, directory: Path) -> str:
         "a --version",
         "a --host x",
         "a --import",
+        "redis --replicaof primary 6379",
+        "a --sort name",
         "a -v -- b",
         "a -v --port 1",
     ],
@@ -35,7 +37,9 @@ def test_the_container_gets_an_unknown_option_with_a_warning(typed: str, tmp_pat
     assert "absent" in errors
 
 
-@pytest.mark.parametrize("typed", ["a -- -v", "a sh -c date", "-- a -v", "a -- --replica 1"])
+@pytest.mark.parametrize(
+    "typed", ["a -- -v", "a sh -c date", "-- a -v", "a -- --replica 1", "a rsync --dry-run"]
+)
 def test_later_options_need_no_warning(typed: str, tmp_path: Path) -> None:
     errors = errors_of_run(typed, tmp_path)
     assert "option" not in errors.replace(str(tmp_path), "")
@@ -51,8 +55,13 @@ def test_later_options_need_no_warning(typed: str, tmp_path: Path) -> None:
         ("a --prot=80", "did you mean --port?"),
         ("a --Name b", "did you mean --name?"),
         ("a --imgae b", "did you mean --image?"),
-        ("a --image b --rm", "stand after --"),
-        ("a --rm --image b", "stand after --"),
+        ("a --kubeconf b", "did you mean --kubeconfig?"),
+        ("a --image b -v", "stand after --"),
+        ("a -v --image b", "stand after --"),
+        ("a --dry-run", "`kubectl run` has it"),
+        ("a -l app=web --dry-run=client -o yaml", "`kubectl run` has it"),
+        ("a -it -- sh", "`kubectl run` has it"),
+        ("a --context staging", "`kubectl run` has it"),
     ],
 )
 def test_an_option_that_is_meant_for_run_is_rejected(typed: str, hint: str, tmp_path: Path) -> None:
