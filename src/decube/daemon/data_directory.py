@@ -102,7 +102,8 @@ class DataDirectory:
                 ExitCode.STORE_MISSING,
                 hint="if the restore no longer runs, empty its directories and restore again",
             )
-        missing = [path for path in (self.path, *self.path.parents) if not path.exists()]
+        # `Path.exists` raises below a directory that we cannot enter.
+        missing = [path for path in (self.path, *self.path.parents) if not os.path.exists(path)]  # noqa: PTH110
         try:
             self.path.mkdir(mode=_PRIVATE, parents=True, exist_ok=True)
             self._created = missing

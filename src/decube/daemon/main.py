@@ -35,7 +35,7 @@ def run(loaded: LoadedSettings) -> int:
         loaded = with_member_identity(loaded, find_local_member(loaded.settings))
     use_single_malloc_arena()
     path = data_directory.choose_path(loaded.settings.node.data_dir, os.environ)
-    if not path.exists():
+    if not os.path.exists(path):  # noqa: PTH110 - `Path.exists` raises if a parent is closed
         # A first start that fails for a port must not leave a store that a later one would open.
         check_listeners(loaded.settings)
     if loaded.settings.store.backend == "auto":

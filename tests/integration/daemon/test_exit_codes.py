@@ -153,12 +153,15 @@ def test_a_directory_that_cannot_be_created_is_reported(tmp_path: Path) -> None:
 
 
 @pytest.mark.requires("root", "setpriv")
-def test_a_directory_of_another_user_is_reported(tmp_path: Path) -> None:
+@pytest.mark.parametrize("mode", [0o755, 0o700], ids=oct)
+def test_a_directory_of_another_user_is_reported(tmp_path: Path, mode: int) -> None:
+    """Below a directory that it could not enter, the start ended with a traceback."""
     data = tmp_path / "data"
-    data.mkdir(mode=0o755)
+    data.mkdir(mode=mode)
     os.chown(data, 65534, 65534)
-    # Without this capability, the permissions of files apply to root.
-    unprivileged = ["setpriv", "--bounding-set=-dac_override", "--inh-caps=-dac_override"]
+    # Without these capabilities, the permissions of files apply to root.
+    dropped = "-dac_override,-dac_read_search"
+    unprivileged = ["setpriv", f"--bounding-set={dropped}", f"--inh-caps={dropped}"]
     done = subprocess.run(
         [*unprivileged, Cli.program(), "up", "--data-dir", data / "x"],
         capture_output=True,
