@@ -85,10 +85,8 @@ class Agent:
             options["--token"] = self._server.node_token()
         arguments = (str(part) for pair in options.items() for part in pair)
         command = [self.program, "agent", *arguments]
-        # Variables, because older releases lack the options. All agents share the host's cgroups.
+        # A variable, because older releases lack the option. All agents share the host's cgroups.
         variables = os.environ | {"DECUBE_SYSTEM_RESERVED": "cpu=0,memory=0,pid=0"}
-        if (self.containerd.directory / "cni" / "pods.conflist").exists():
-            variables["DECUBE_CNI"] = "external"
         with (self.directory / "log").open("ab") as log, self.containerd.network.entered():
             self._process = subprocess.Popen(
                 command, stdout=subprocess.PIPE, stderr=log, text=True, env=variables

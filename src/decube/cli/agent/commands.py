@@ -119,8 +119,8 @@ Cni = Annotated[
     Parameter(
         env_var="DECUBE_CNI",
         help="Who provides the pod network: the agent, a CNI plugin in /etc/cni/net.d, or such a "
-        "plugin with something that enforces NetworkPolicies. By default the last choice, or "
-        "`decube`.",
+        "plugin with something that enforces NetworkPolicies. By default the last choice; at the "
+        "first start, a plugin whose file exists, or else `decube`.",
     ),
 ]
 Reserved = Annotated[

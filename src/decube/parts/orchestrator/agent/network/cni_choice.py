@@ -1,12 +1,13 @@
 """Who provides the pod network: the agent, or a third-party CNI plugin that the operator chose.
 
-Podman, nerdctl and CRI-O leave CNI files on a machine, so a file is no choice. Only a node of an
-earlier release, which had no option, keeps the plugin that its runtime uses. The choice is saved in
-the agent's data directory.
+Without `--cni`, a plugin's file at the node's first start is the choice, as in earlier releases.
+The files that Podman, nerdctl, CRI-O and containerd leave are none, unless a node of such a release
+already uses one. The choice is saved in the agent's data directory.
 """
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, get_args
 
@@ -28,11 +29,12 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 _CHOICE_FILE: Final = "cni"
+_FILE_OF_AN_ENGINE: Final = re.compile("podman|nerdctl|crio|containerd-net|loopback")
 _log = structlog.get_logger("decube.agent")
 
 
 def read_cni_choice(paths: CniPaths) -> CniChoice:
-    """Return the choice of a node; for a machine that is none yet, the default."""
+    """Return the choice of a node; for a machine that is none yet, what its files imply."""
     data = paths.data_directory
     with suppress(OSError, ValueError):
         saved = (data / _CHOICE_FILE).read_text().strip()
@@ -42,6 +44,11 @@ def read_cni_choice(paths: CniPaths) -> CniChoice:
     with suppress(OSError):
         is_node = (data / NETWORKS_FILE).exists() or any(list_pod_directories(data))
         if is_node and find_third_party_config(paths.config_directory):
+            return "external"
+        # Plugins write to the usual directory, also if the runtime is DeCube's own containerd.
+        is_own = paths.config_directory == OWN_PATHS.cni
+        file = find_third_party_config(MACHINE_PATHS.cni if is_own else paths.config_directory)
+        if not is_node and file and not _FILE_OF_AN_ENGINE.search(file.name):
             return "external"
     return "decube"
 

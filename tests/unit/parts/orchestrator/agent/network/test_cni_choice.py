@@ -1,4 +1,4 @@
-"""A third-party CNI plugin is a choice, which only nodes of earlier releases make by a file."""
+"""A third-party CNI plugin is a choice: by the option, or by its file at the first start."""
 
 from __future__ import annotations
 
@@ -26,8 +26,20 @@ def node_with(directory: Path, *files: str) -> CniPaths:
     return paths
 
 
-def test_the_file_of_podman_is_no_choice_at_any_start(tmp_path: Path) -> None:
-    paths = node_with(tmp_path, "87-podman-bridge.conflist")
+def test_the_file_of_a_plugin_is_the_choice_of_a_new_node(tmp_path: Path) -> None:
+    """Scripts that set up Calico and then start the agent got nodes without a pod network."""
+    paths = node_with(tmp_path, "10-calico.conflist", "87-podman-bridge.conflist")
+    assert apply_cni_choice(paths, None) == "external"
+    assert apply_cni_choice(paths, "decube") == apply_cni_choice(paths, None) == "decube"
+
+
+@pytest.mark.parametrize(
+    "file", ["87-podman-bridge.conflist", "nerdctl-bridge.conflist", "100-crio-bridge.conf"]
+)
+def test_the_file_of_a_container_engine_is_no_choice_at_any_start(
+    tmp_path: Path, file: str
+) -> None:
+    paths = node_with(tmp_path, file)
     assert apply_cni_choice(paths, None) == "decube"
     (tmp_path / NETWORKS_FILE).touch()
     assert apply_cni_choice(paths, None) == "decube"
@@ -52,7 +64,7 @@ def test_a_node_of_an_earlier_release_keeps_the_network_that_its_runtime_uses(
 
 
 def test_a_choice_lasts_until_the_next_one_or_a_reset(tmp_path: Path) -> None:
-    paths = node_with(tmp_path, "10-decube.conflist", "10-flannel.conflist")
+    paths = node_with(tmp_path, "10-decube.conflist", "87-podman-bridge.conflist")
     assert apply_cni_choice(paths, "external") == apply_cni_choice(paths, None) == "external"
     assert not paths.config_file.exists()
     forget_cni_choice(paths)
