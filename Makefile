@@ -34,7 +34,7 @@ UNLESS_GATE := test "$${TEST_REQUIRE_TOOLS:-}" != 1
 export UV_PYTHON_DOWNLOADS := never
 export UV_COMPILE_BYTECODE := 1
 
-.PHONY: help dev up build wheel dist check test test-bare test-slow bench fmt proto peers venv clean rust-test \
+.PHONY: help dev up build wheel dist check test test-bare test-compat test-slow bench fmt proto peers venv clean rust-test \
   python-test web-tools runtime-validation store-under-test kine redis programs etcd-3.4 promtool \
   conformance conformance-programs test-programs \
   kubernetes newer-python debian-root debian-kernel firewalls containerd-versions nfs-tools
@@ -99,6 +99,9 @@ endif
 
 test-bare: ## run `make test` in a root file system with only the README's prerequisites, as root
 	tools/bare_machine.sh target/bare-machine
+
+test-compat: build venv peers kubernetes promtool $(if $(QUICK),,web-tools) ## run the released commits' tests against today's product: RELEASE=, TESTS=, QUICK=1
+	$(BIN)/python -m tools.compat $(if $(QUICK),--quick) $(if $(RESUME),--resume) $(RELEASE:%=--release %) $(TESTS)
 
 test-programs: $(TEST_PROGRAMS)
 	cargo test $(CRATES) --no-run

@@ -1,0 +1,1 @@
+"""Runs the tests and guides of released commits against today's product: `make test-compat`."""
