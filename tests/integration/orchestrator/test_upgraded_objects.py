@@ -200,6 +200,62 @@ def test_a_dry_run_against_the_old_server_names_each_object(old_server: tuple[Pa
     assert plan.endswith(": 10\n")  # with the ReplicaSet
 
 
+def test_an_upgraded_server_waits_for_the_migration_while_an_old_one_leads(
+    old_server: tuple[Path, str], tmp_path: Path
+) -> None:
+    shutil.copytree(old_server[0], tmp_path, dirs_exist_ok=True)
+    shutil.copytree(old_server[0] / "data", tmp_path / "second" / "data")
+    with QuickEtcd(tmp_path) as etcd:
+        etcd.ensure_started()
+        store = {"DECUBE_STORE_BACKEND": "etcd", "DECUBE_STORE_ENDPOINTS": etcd.etcd_address}
+        with (
+            Orchestrator(tmp_path, **store) as old,
+            Orchestrator(tmp_path / "second", **store) as upgraded,
+        ):
+            (tmp_path / "old").mkdir()
+            old.command[0] = str(extract_old_program(tmp_path / "old"))
+            old.ensure_started()
+            upgraded.ensure_started()
+            assert reclaim_policy(upgraded) == "Delete"
+            assert "gone.example.com" not in upgraded.kubectl("get", "--raw=/apis")
+            assert not is_in_jail(upgraded)
+            old.stop()
+            wait_until(lambda: problems(upgraded) == PROBLEMS, "the migration")
+            assert reclaim_policy(upgraded) == "Retain"
+
+
+def test_users_cannot_forge_marks_or_the_record(server: Orchestrator) -> None:
+    server.ensure_started()
+    mark = {"upgrade.decube.io/old-template": "forged"}
+    metadata = {"name": "forged", "annotations": mark, "finalizers": ["plain"]}
+    spec = {"restartPolicy": "Never", "containers": [{"name": "main", "image": "nginx"}]}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+    rejection = server.kubectl("create", "-f", "-", given=json.dumps(pod), is_ok=False)
+    assert "only an upgrade sets" in rejection
+    assert "neither a standard finalizer name" in rejection
+
+    job = {"apiVersion": "batch/v1", "kind": "Job", "spec": {"template": pod}}
+    job["metadata"] = {"name": "forged", "annotations": mark}
+    server.kubectl("create", "--validate=false", "-f", "-", given=json.dumps(job))
+    wait_until(lambda: "neither a standard" in server.kubectl("get", "events"), "FailedCreate")
+
+    patch = json.dumps({"metadata": {"annotations": {"upgrade.decube.io/inactive": "forged"}}})
+    server.kubectl("patch", "flowschema/catch-all", "--subresource=status", "-p", patch)
+    assert "forged" not in server.kubectl("get", "flowschema/catch-all", "-o", "yaml")
+
+    record = read_record(get(server, "namespace/kube-system"))
+    for change in ("decube.io/migrations-", "decube.io/migrations={}"):
+        server.kubectl("annotate", "--overwrite", "namespace/kube-system", change)
+        assert read_record(get(server, "namespace/kube-system")) == record
+
+    # The mark covers the faults that the workload had, and a manifest does not end a review.
+    finalizers = {"spec": {"template": {"metadata": {"finalizers": ["another"]}}}}
+    server.kubectl("patch", "deployment/web", "-p", json.dumps(finalizers), is_ok=False)
+    wait_until(lambda: get(server, "clusterrole/collector").get("rules"), "the aggregation")
+    server.kubectl("patch", "clusterrole/collector", "-p", '{"rules": []}')
+    assert problems(server) == PROBLEMS
+
+
 def test_old_objects_keep_their_effect_until_users_change_them(server: Orchestrator) -> None:
     server.ensure_started()
     assert reclaim_policy(server) == "Retain"
@@ -229,6 +285,7 @@ def test_old_objects_keep_their_effect_until_users_change_them(server: Orchestra
     server.kubectl("apply", "-f", "-", given=CRON_JOB % ("odd-mondays", "0 1 */2 * 1"))
     server.kubectl("annotate", "clusterrolebinding/nodes", "upgrade.decube.io/review-")
 
+    server.kubectl("replace", "-f", "-", given=BUDGET % ("unbounded", ""))
     assert get(server, "pdb/unbounded")["spec"]["minAvailable"] == 0
     server.kubectl("apply", "-f", "-", given=BUDGET % ("unbounded", ", maxUnavailable: 1"))
     assert "minAvailable" not in get(server, "pdb/unbounded")["spec"]

@@ -342,7 +342,7 @@ class KubernetesControlPlanePart(Part):
         with self._readiness.postponed():
             with suppress(Exception):
                 await create_system_objects(registry, store, tunnel, has_dns=has_dns)
-            await try_migrating_objects(registry, store, self._clock)
+            record = await try_migrating_objects(registry, store, self._clock)
         # Without the CRDs, the garbage collector could not find owners of custom kinds.
         await self._watch_caches.definitions.cache.wait_until_loaded()
         watch_caches, clock = self._watch_caches, self._clock
@@ -354,5 +354,5 @@ class KubernetesControlPlanePart(Part):
         tasks["bootstrap"] = lambda _: bootstrap_cluster(
             registry, store, clock, tunnel, has_dns=has_dns
         )
-        tasks["migrations"] = partial(complete_migrations, registry, store, clock)
+        tasks["migrations"] = partial(complete_migrations, registry, store, clock, record)
         await self._supervisor.run(tasks)

@@ -139,7 +139,7 @@ class Aggregator:
         if self._changes == self._cache.changes:
             return
         self._changes = self._cache.changes
-        previous, self._servers = self._servers, {}
+        previous, self._servers, unchecked = self._servers, {}, set()
         for entry in self._cache.entries():
             if b'"service"' not in entry.row.value:
                 continue  # Most are local, and there is one for each version of each CRD group.
@@ -151,13 +151,15 @@ class Aggregator:
                 self._servers[name] = self._create_or_update_extension_server(
                     previous.pop(name, None), api_service
                 )
+                if _has_status_of_older_release(api_service):
+                    unchecked.add(name)
         for server in previous.values():
             server.client.close()
         self._serving = {
             server.api_version: server
-            for server in self._servers.values()
+            for name, server in self._servers.items()
             # The built-in resource metrics stand in for a metrics-server that does not work.
-            if server.is_available or server.group != METRICS_GROUP
+            if name not in unchecked and (server.is_available or server.group != METRICS_GROUP)
         }
         self._aggregated_objects.api_versions = frozenset(self._serving)
         self._has_changed.set()
@@ -184,3 +186,9 @@ class Aggregator:
         server.update_from_api_service(api_service)
         self._has_had_server.set()
         return server
+
+
+def _has_status_of_older_release(api_service: APIService) -> bool:
+    """Return whether no upgraded leader has checked an APIService, or marked it as inactive."""
+    conditions = api_service.get("status", {}).get("conditions") or ()
+    return any(condition.get("reason") == "NotSupported" for condition in conditions)

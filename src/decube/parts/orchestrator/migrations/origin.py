@@ -20,6 +20,7 @@ from decube.parts.orchestrator.model.metadata import (
     metadata_of,
     with_annotations,
 )
+from decube.parts.orchestrator.registry.upgrade_marks import RECORD
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -27,30 +28,24 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import FlowSchema, ManagedFieldsEntry, Namespace
     from decube.parts.orchestrator.model.metadata import AnyObject
 
-RECORD_NAMESPACE: Final = "kube-system"
-"""It cannot be deleted, and a snapshot has the record that fits its objects."""
-_RECORD: Final = "decube.io/migrations"
 _CONTROLLERS: Final = (CONTROLLER_FIELD_MANAGER, "clusterrole-aggregation-controller")
 
 
-class MigrationRecord(msgspec.Struct, frozen=True, rename="camel"):
+class MigrationRecord(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """Since when a store has the new rules, and the names of the migrations that are complete.
 
     With `is_direct`, no release has applied the new rules without migrating. Otherwise users may
-    rely on them already.
+    rely on them already. `failed` has the keys of the objects that such a migration has left.
     """
 
     new_rules_since: str
     is_direct: bool
     done: tuple[str, ...] = ()
+    failed: dict[str, list[str]] = {}
 
     def is_old(self, obj: AnyObject) -> bool:
         """Return whether an object predates the new rules, and no user has changed it since."""
-        times = (
-            entry.get("time")
-            for entry in user_writes(obj)
-            if entry.get("fieldsV1", {}).keys() - {"f:metadata"}
-        )
+        times = (entry.get("time") for entry in user_writes(obj) if _is_beyond_metadata(entry))
         created = metadata_of(obj).get("creationTimestamp")
         return all((time or "") < self.new_rules_since for time in (created, *times))
 
@@ -64,16 +59,20 @@ def user_writes(obj: AnyObject) -> list[ManagedFieldsEntry]:
     ]
 
 
+def _is_beyond_metadata(entry: ManagedFieldsEntry) -> bool:
+    return bool(entry.get("fieldsV1", {}).keys() - {"f:metadata"})
+
+
 def read_record(namespace: Namespace) -> MigrationRecord | None:
     """Return the record in `RECORD_NAMESPACE`; None if it has none, or a damaged one."""
     with suppress(msgspec.DecodeError):
-        return msgspec.json.decode(annotations_of(namespace).get(_RECORD, ""), type=MigrationRecord)
+        return msgspec.json.decode(annotations_of(namespace).get(RECORD, ""), type=MigrationRecord)
     return None
 
 
 def with_record(namespace: Namespace, record: MigrationRecord) -> Namespace:
     """Return `RECORD_NAMESPACE` with a record."""
-    return with_annotations(namespace, {_RECORD: msgspec.json.encode(record).decode()})
+    return with_annotations(namespace, {RECORD: msgspec.json.encode(record).decode()})
 
 
 def infer_record(flow_schemas: Iterable[FlowSchema], now: datetime) -> MigrationRecord:
@@ -82,7 +81,8 @@ def infer_record(flow_schemas: Iterable[FlowSchema], now: datetime) -> Migration
     first_starts = [
         metadata_of(schema).get("creationTimestamp") or ""
         for schema in flow_schemas
-        if AUTO_UPDATE in annotations_of(schema) and not user_writes(schema)
+        if AUTO_UPDATE in annotations_of(schema)
+        and not any(map(_is_beyond_metadata, user_writes(schema)))
     ]
     if first_starts:
         return MigrationRecord(min(first_starts), is_direct=False)

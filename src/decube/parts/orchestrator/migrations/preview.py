@@ -9,9 +9,10 @@ import msgspec
 
 from decube.parts.orchestrator.diagnosis.findings import DiagnosedObjectRef
 from decube.parts.orchestrator.migrations.catalogue import MIGRATIONS
-from decube.parts.orchestrator.migrations.origin import RECORD_NAMESPACE, infer_record, read_record
+from decube.parts.orchestrator.migrations.origin import infer_record, read_record
 from decube.parts.orchestrator.migrations.tunnel_port import PORT_REMEDY, find_closed_tunnel_ports
 from decube.parts.orchestrator.model.kinds import FLOW_SCHEMAS, NAMESPACES, NODES
+from decube.parts.orchestrator.registry.upgrade_marks import RECORD_NAMESPACE
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

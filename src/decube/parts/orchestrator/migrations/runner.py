@@ -1,13 +1,14 @@
 """Applies the migrations that a store lacks. The leader does that before its controllers start.
 
-The record is written first, and a migration is added to it after its last object. So after a crash
-the next leader continues, with the same view of which objects are old.
+The record is written first, and the migrations are added to it at the end. So after a crash the
+next leader continues, with the same view of which objects are old. After that only the objects that
+failed are tried again: a second pass would bring back the marks that users have removed.
 """
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import suppress
+from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -16,10 +17,10 @@ import structlog
 
 from decube.kit.backoff import Backoff
 from decube.kit.errors import Exhausted, Unavailable
+from decube.kit.tasks import run_all
 from decube.parts.orchestrator.diagnosis.findings import DiagnosedObjectRef
 from decube.parts.orchestrator.migrations.catalogue import MIGRATIONS
 from decube.parts.orchestrator.migrations.origin import (
-    RECORD_NAMESPACE,
     infer_record,
     read_record,
     with_record,
@@ -30,6 +31,7 @@ from decube.parts.orchestrator.model.metadata import key_of
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
+from decube.parts.orchestrator.registry.upgrade_marks import RECORD_NAMESPACE
 from decube.store.pages import read_all
 from decube.store.types import KeyRange
 
@@ -46,64 +48,115 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 _RETRY_S: Final = 30.0
+_BATCH_SIZE: Final = 32
+"""The objects that are planned without a pause, and then written concurrently."""
+_RECORDED_FAILURES_MAX: Final = 50
+"""With more, the whole migration is repeated: the record is an annotation."""
 _log = structlog.get_logger("decube.kubernetes")
 
 
-async def try_migrating_objects(registry: Registry, store: Store, clock: Clock) -> None:
-    """Migrate what can be migrated now. Controllers must also start on a full store."""
-    backoff = Backoff(clock=clock)
-    with suppress(Exhausted, StatusError):
+async def try_migrating_objects(
+    registry: Registry, store: Store, clock: Clock
+) -> MigrationRecord | None:
+    """Migrate what can be migrated now. Controllers must also start on a full or damaged store.
+
+    Returns the record for a store that still has none. It cannot be inferred later, because the
+    controllers create the default FlowSchemas.
+    """
+    backoff, inferred = Backoff(clock=clock), None
+    with suppress(Exception):  # `complete_migrations` meets it again, and reports it.
         while True:
             with suppress(Unavailable):
-                await migrate_objects(registry, store, clock)
-                return
+                inferred = inferred or await _infer_record(store, clock)
+                await migrate_objects(registry, store, clock, inferred)
+                break
             await backoff.pause()
+    return inferred
 
 
 async def complete_migrations(
-    registry: Registry, store: Store, clock: Clock, status: ControllerStatus
+    registry: Registry,
+    store: Store,
+    clock: Clock,
+    inferred: MigrationRecord | None,
+    status: ControllerStatus,
 ) -> None:
     """Repeat the migrations until all are complete, and report the objects that fail to health."""
+    backoff = Backoff(clock=clock)
     while True:
-        with suppress(Exhausted, Unavailable):  # The store reports these.
-            failures = await migrate_objects(registry, store, clock)
-            status.failing.clear()
-            status.failing.update(failures.items())
-            if not failures:
-                return
+        try:
+            failures = await migrate_objects(registry, store, clock, inferred)
+        except (Exhausted, Unavailable):  # The store reports these.
+            await backoff.pause()
+            continue
+        status.failing.clear()
+        status.failing.update(failures.items())
+        if not failures:
+            return
         await clock.sleep(_RETRY_S)
 
 
-async def migrate_objects(registry: Registry, store: Store, clock: Clock) -> dict[str, str]:
+async def migrate_objects(
+    registry: Registry, store: Store, clock: Clock, inferred: MigrationRecord | None = None
+) -> dict[str, str]:
     """Run the outstanding migrations. Return the type of error of each object that failed.
 
     Raises `DecubeError` if the store fails, and `StatusError` without the system namespaces.
     """
-    source, failures = partial(_read_objects, store), dict[str, str]()
     record = read_record(await registry.get(NAMESPACES, "", RECORD_NAMESPACE))
     if record is None:
-        record = infer_record([schema async for schema in source(FLOW_SCHEMAS)], clock.now())
+        record = inferred or await _infer_record(store, clock)
         await _store_record(registry, record)
-    done = list(record.done)
+    done, failed, failures = list(record.done), dict(record.failed), dict[str, str]()
     for migration in MIGRATIONS:
-        if migration.name in done:
+        keys = failed.pop(migration.name, None)
+        if migration.name in done and keys is None:
             continue
-        context = await migration.load_context(source, record, clock.now())
-        failed_before = len(failures)
+        context = await migration.load_context(partial(_read_objects, store), record, clock.now())
+        run = _MigrationRun(registry, migration, context)
         for kind in migration.kinds:
-            async for obj in source(kind):
-                subject = DiagnosedObjectRef.from_object(kind, obj)
-                try:
-                    await _migrate_object(registry, migration, kind, obj, context)
-                except (StatusError, LookupError, TypeError, ValueError, AttributeError) as error:
-                    # Old releases stored some kinds unvalidated. Such an object fails alone.
-                    _log.exception("cannot migrate", object=str(subject), migration=migration.name)
-                    failures[f"{subject} in {migration.name}"] = type(error).__name__
-        if len(failures) == failed_before:
+            await run.migrate_all(kind, _read_objects(store, kind, keys))
+        failures |= run.error_types
+        if len(run.failed_keys) > _RECORDED_FAILURES_MAX:
+            continue
+        if migration.name not in done:
             done.append(migration.name)
-    if tuple(done) != record.done:
-        await _store_record(registry, msgspec.structs.replace(record, done=tuple(done)))
+        if run.failed_keys:
+            failed[migration.name] = sorted(run.failed_keys)
+    if (updated := msgspec.structs.replace(record, done=tuple(done), failed=failed)) != record:
+        await _store_record(registry, updated)
     return failures
+
+
+@dataclass
+class _MigrationRun:
+    """One pass of a migration, and the objects that fail in it."""
+
+    registry: Registry
+    migration: Migration
+    context: MigrationContext
+    failed_keys: list[str] = field(default_factory=list)
+    error_types: dict[str, str] = field(default_factory=dict)
+
+    async def migrate_all(self, kind: ResourceKind, objects: AsyncIterator[AnyObject]) -> None:
+        batch: list[AnyObject] = []
+        async for obj in objects:
+            batch.append(obj)
+            if len(batch) == _BATCH_SIZE:
+                await run_all(*(self._try_migrating(kind, member) for member in batch))
+                batch.clear()
+        await run_all(*(self._try_migrating(kind, member) for member in batch))
+
+    async def _try_migrating(self, kind: ResourceKind, obj: AnyObject) -> None:
+        try:
+            await _migrate_object(self.registry, self.migration, kind, obj, self.context)
+        except (Exhausted, Unavailable):
+            raise
+        except Exception as error:  # noqa: BLE001 - old releases stored some kinds unvalidated
+            subject, name = DiagnosedObjectRef.from_object(kind, obj), self.migration.name
+            _log.exception("cannot migrate", object=str(subject), migration=name)
+            self.failed_keys.append(kind.key(*key_of(obj)).decode())
+            self.error_types[f"{subject} in {name}"] = type(error).__name__
 
 
 async def _migrate_object(
@@ -114,7 +167,6 @@ async def _migrate_object(
     context: MigrationContext,
 ) -> None:
     change = migration.plan_if_old(kind, obj, context)
-    await asyncio.sleep(0)  # A plan can take milliseconds.
     if change is None or change.migrated == obj:
         return
 
@@ -131,6 +183,11 @@ async def _migrate_object(
         _log.warning(f"{DiagnosedObjectRef.from_object(kind, obj)} {change.message}")
 
 
+async def _infer_record(store: Store, clock: Clock) -> MigrationRecord:
+    schemas = [schema async for schema in _read_objects(store, FLOW_SCHEMAS)]
+    return infer_record(schemas, clock.now())
+
+
 async def _store_record(registry: Registry, record: MigrationRecord) -> None:
     await registry.update(
         NAMESPACES, ("", RECORD_NAMESPACE), partial(with_record, record=record), _write_options()
@@ -143,7 +200,14 @@ def _write_options(subresource: str = "") -> WriteOptions:
     return WriteOptions(subresource=subresource, is_admitted=True, is_applied=True)
 
 
-async def _read_objects(store: Store, kind: ResourceKind) -> AsyncIterator[Any]:
-    async for row in read_all(store, KeyRange.prefix(kind.key_prefix.encode())):
-        if not unreadable_reason(row):  # The server's health names these.
-            yield decode_stored_object(kind, row.value, row.mod_revision)
+async def _read_objects(
+    store: Store, kind: ResourceKind, keys: list[str] | None = None
+) -> AsyncIterator[Any]:
+    """Yield the objects of a kind: all, or those among some keys."""
+    ranges = [KeyRange.prefix(kind.key_prefix.encode())]
+    if keys is not None:
+        ranges = [KeyRange(key.encode()) for key in keys if key.startswith(kind.key_prefix)]
+    for key_range in ranges:
+        async for row in read_all(store, key_range):
+            if not unreadable_reason(row):  # The server's health names these.
+                yield decode_stored_object(kind, row.value, row.mod_revision)

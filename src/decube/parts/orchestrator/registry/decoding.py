@@ -14,6 +14,7 @@ from decube.parts.orchestrator.model.schema.types import go_struct_name_of_kind
 from decube.parts.orchestrator.model.schema.values import JsonUnmarshalError
 from decube.parts.orchestrator.registry.custom.compiled_schema import get_compiled_schema
 from decube.parts.orchestrator.registry.storage.rows import without_update_timestamp
+from decube.parts.orchestrator.registry.upgrade_marks import drop_forged_marks
 from decube.parts.orchestrator.validation.decoding import (
     decode_and_list_unknown_fields,
     strict_decoding_error,
@@ -48,6 +49,8 @@ def decode_request_object(
     if stored and not options.is_applied and sent["metadata"].get("managedFields") == []:
         # Decoding drops empty lists, but this one clears the managers.
         decoded["metadata"] = {**decoded["metadata"], "managedFields": []}
+    if options.user is not None:
+        options.add_warnings(drop_forged_marks(decoded, stored or {}))
     return decoded
 
 

@@ -1,14 +1,15 @@
 """The annotations with which an upgrade marks objects from before a change of the rules.
 
-A mark's key selects a behaviour, and its value explains it to the user. Only `migrations/` sets
-marks. They grant nothing, so anybody who may write an object may also set or remove them.
+A mark's key selects a behaviour, and its value explains it to the user. `migrations/` sets marks,
+and whoever may write an object may remove them. Users can also copy those that grant nothing, so
+that an exported CronJob keeps its times.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.model.metadata import annotations_of
+from decube.parts.orchestrator.model.metadata import annotations_of, name_of
 from decube.parts.orchestrator.validation.metadata import (
     FINALIZER_WITHOUT_DOMAIN,
     is_finalizer_missing_domain,
@@ -18,7 +19,7 @@ from decube.parts.orchestrator.validation.scheduling import KEY_IN_BOTH_LISTS
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
-    from decube.parts.orchestrator.model.field_errors import FieldErrorList
+    from decube.parts.orchestrator.model.field_errors import FieldError, FieldErrorList
     from decube.parts.orchestrator.model.metadata import AnyObject, Object
 
 MARK_PREFIX: Final = "upgrade.decube.io/"
@@ -35,6 +36,13 @@ POD_CIDR: Final = f"{MARK_PREFIX}pod-cidr"
 REVIEW: Final = f"{MARK_PREFIX}review"
 """An object has another effect than when it was written. The mark only lists it as a problem."""
 
+RECORD: Final = "decube.io/migrations"
+"""The annotation of `RECORD_NAMESPACE` that says which objects are old, and what is migrated."""
+RECORD_NAMESPACE: Final = "kube-system"
+"""It cannot be deleted, and a snapshot has the record that fits its objects."""
+
+_RESERVED: Final = (OLD_TEMPLATE, INACTIVE)
+"""Users cannot add these. One lifts validations, and the other disables an object."""
 _REMOVAL: Final = "run `kubectl annotate {subject} {mark}-`"
 _REMEDIES: Final = {
     DEBIAN_CRON: f"change its schedule; or, for Kubernetes' rules with this one, {_REMOVAL}",
@@ -53,7 +61,6 @@ PROBLEM_REASONS: Final = {
 """The marks that are listed as problems."""
 MARK_HEIRS: Final = ("Pod", "PersistentVolumeClaim")
 """The kinds that get `OLD_TEMPLATE` from their workload, and have no template to correct."""
-_REVIEWED_FIELDS: Final = ("spec", "rules", "aggregationRule", "subjects")
 
 
 def remedy_for_mark(mark: str, subject: str) -> str:
@@ -83,8 +90,34 @@ def find_template_faults(workload: Object) -> Iterator[str]:
 def drop_tolerated_errors(obj: AnyObject, errors: FieldErrorList) -> None:
     """Remove the validation errors that `OLD_TEMPLATE` tolerates, if an object has that mark."""
     if OLD_TEMPLATE in annotations_of(obj):
-        tolerated = (FINALIZER_WITHOUT_DOMAIN, KEY_IN_BOTH_LISTS)
-        errors[:] = [error for error in errors if not error.message.endswith(tolerated)]
+        errors[:] = [error for error in errors if not _is_tolerated(error)]
+
+
+def _is_tolerated(error: FieldError) -> bool:
+    # The field counts too, because other messages can end with a user's text.
+    field = error.field.rpartition("[")[0]
+    if field == "metadata.finalizers":
+        return error.message.endswith(FINALIZER_WITHOUT_DOMAIN)
+    return field.endswith(".matchLabelKeys") and error.message.endswith(KEY_IN_BOTH_LISTS)
+
+
+def drop_forged_marks(new: Object, old: Object) -> list[str]:
+    """Undo what a user's write may not do to marks and to the record, and return warnings.
+
+    `old` is empty for a creation. The write goes on, because manifests are often exported objects.
+    """
+    sent, stored = annotations_of(new), annotations_of(old) if old else {}
+    forged = [mark for mark in _RESERVED if mark in sent and mark not in stored]
+    has_record = old.get("kind") == "Namespace" and name_of(old) == RECORD_NAMESPACE
+    if has_record and sent.get(RECORD) != stored.get(RECORD):
+        forged.append(RECORD)
+    if forged:
+        annotations = {key: value for key, value in sent.items() if key not in forged}
+        annotations |= {key: stored[key] for key in forged if key in stored}
+        new["metadata"] = {**new["metadata"], "annotations": annotations}
+        if not annotations:
+            del new["metadata"]["annotations"]
+    return [f"only an upgrade sets the annotation {key}" for key in forged if key in sent]
 
 
 def allow_release_of_pod_cidrs(new: Object, old: Object, errors: FieldErrorList) -> None:
@@ -120,12 +153,23 @@ def _update_implied_min_available(spec: Object) -> None:
         del spec["minAvailable"]  # A budget cannot have both, and the user knows only one.
 
 
+def _has_only_old_faults(new: Object, old: Object) -> bool:
+    faults = set(find_template_faults(new))
+    return bool(faults) and faults <= set(find_template_faults(old))
+
+
+def _has_same_effect(new: Object, old: Object) -> bool:
+    # A manifest has none of the rules that an aggregated role has collected.
+    names = ("aggregationRule",) if "aggregationRule" in old else ("spec", "rules", "subjects")
+    return all(new.get(name) == old.get(name) for name in names)
+
+
 _OUTLASTS_UPDATE: Final[Mapping[str, Callable[[Object, Object], bool]]] = {
     DEBIAN_CRON: lambda new, old: (
         new.get("spec", {}).get("schedule") == old.get("spec", {}).get("schedule")
     ),
     INACTIVE: lambda _new, _old: False,
-    OLD_TEMPLATE: lambda new, old: old["kind"] in MARK_HEIRS or any(find_template_faults(new)),
+    OLD_TEMPLATE: lambda new, old: old["kind"] in MARK_HEIRS or _has_only_old_faults(new, old),
     MIN_AVAILABLE: lambda new, _old: new.get("spec", {}).get("minAvailable") == 0,
-    REVIEW: lambda new, old: all(new.get(name) == old.get(name) for name in _REVIEWED_FIELDS),
+    REVIEW: _has_same_effect,
 }

@@ -11,10 +11,10 @@ from tests.support.store.backends import embedded
 
 from decube.access.users import OWNER, User
 from decube.kit.clock import ManualClock
-from decube.kit.errors import Unavailable
+from decube.kit.errors import Corrupt, Exhausted, Unavailable
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.bootstrap import create_system_objects
-from decube.parts.orchestrator.migrations.runner import migrate_objects
+from decube.parts.orchestrator.migrations.runner import migrate_objects, try_migrating_objects
 from decube.parts.orchestrator.model import kinds
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.flow_control import AUTO_UPDATE
@@ -118,8 +118,9 @@ async def test_what_users_chose_in_039e062e_stays() -> None:
             [["debian-cron"], ["inactive"], ["inactive"]],
         ),
         ({}, [["review"], ["review"], []]),
+        ({"managedFields": written(LATER, {"f:metadata": {}})}, [["review"], ["review"], []]),
     ],
-    ids=["direct", "direct with a copy of the defaults", "through 039e062e"],
+    ids=["direct", "direct with a copy of the defaults", "through 039e062e", "labelled defaults"],
 )
 async def test_what_is_in_effect_stays_in_effect(
     default_schema: Json | None, marks: list[list[str]]
@@ -189,15 +190,37 @@ async def test_only_bindings_that_grant_more_are_marked(
         assert await cluster.marks(kinds.ROLE_BINDINGS, "eve") == marks
 
 
+@pytest.mark.parametrize("bound", ["minAvailable", "maxUnavailable"])
+async def test_a_budget_with_a_bound_stays(bound: str) -> None:
+    async with new_cluster() as cluster:
+        await cluster.put(BUDGETS, "bounded", {"spec": {bound: 1}})
+        assert await cluster.migrate() == {}
+        assert await cluster.spec(BUDGETS, "bounded") == {bound: 1}
+
+
+@pytest.mark.parametrize(
+    ("resource", "marks"),
+    [("nodes/proxy", ["review"]), ("nodes/log", ["review"]), ("nodes/status", [])],
+)
+async def test_only_roles_that_read_the_files_of_nodes_are_marked(
+    resource: str, marks: list[str]
+) -> None:
+    rule = {"verbs": ["get"], "apiGroups": [""], "resources": [resource]}
+    async with new_cluster() as cluster:
+        await cluster.put(kinds.CLUSTER_ROLES, "reader", {"rules": [rule]})
+        assert await cluster.migrate() == {}
+        assert await cluster.marks(kinds.CLUSTER_ROLES, "reader") == marks
+
+
 class StoreThatCrashes(DelegatingStore):
-    def __init__(self, store: Store, writes: int) -> None:
+    def __init__(self, store: Store, writes: int, error: type[Exception] = Unavailable) -> None:
         super().__init__(store)
-        self._writes = writes
+        self._writes, self._error = writes, error
 
     async def txn(self, request: Txn) -> TxnResult:
         self._writes -= 1
         if self._writes < 0:
-            raise Unavailable("crashed")
+            raise self._error("crashed")
         return await self._store.txn(request)
 
 
@@ -242,3 +265,30 @@ async def test_only_a_controller_releases_a_pod_cidr_and_only_one_outside_of_the
             await cluster.registry.update(
                 kinds.NODES, ("", "one"), lambda node: {**node, "spec": {}}, options
             )
+
+
+async def test_a_retry_does_not_bring_back_a_mark_that_a_user_has_removed() -> None:
+    body = {"spec": {"schedule": "0 0 */2 * 1", "jobTemplate": {"spec": JOB}}}
+    async with new_cluster() as cluster:
+        await cluster.put(kinds.CRON_JOBS, "broken", {"spec": {}})
+        await cluster.put(kinds.CRON_JOBS, "accepted", body)
+        assert len(await cluster.migrate()) == 1
+        for name in ("accepted", "broken"):
+            await cluster.put(kinds.CRON_JOBS, name, body)
+        assert await cluster.migrate() == {}
+        assert await cluster.marks(kinds.CRON_JOBS, "accepted") == []
+        assert await cluster.marks(kinds.CRON_JOBS, "broken") == ["debian-cron"]
+
+
+@pytest.mark.parametrize("error", [Exhausted, Corrupt])
+async def test_a_full_or_damaged_store_is_migrated_later_as_it_was_found(
+    error: type[Exception],
+) -> None:
+    body = {"spec": {"schedule": "0 0 */2 * 1", "jobTemplate": {"spec": JOB}}}
+    async with new_cluster() as cluster:
+        await cluster.put(kinds.CRON_JOBS, "old", body)
+        failing = Cluster(StoreThatCrashes(cluster.store, 0, error))
+        inferred = await try_migrating_objects(failing.registry, failing.store, failing.clock)
+        await cluster.put_default_flow_schema()  # The controllers are first to find space.
+        assert await migrate_objects(cluster.registry, cluster.store, cluster.clock, inferred) == {}
+        assert await cluster.marks(kinds.CRON_JOBS, "old") == ["debian-cron"]

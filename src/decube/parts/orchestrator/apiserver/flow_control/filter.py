@@ -20,7 +20,7 @@ from decube.parts.orchestrator.apiserver.flow_control.priority_levels import (
 )
 from decube.parts.orchestrator.apiserver.http.request_info import parse_request_info
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.flow_control import EXEMPT
+from decube.parts.orchestrator.model.flow_control import EXEMPT, MANDATORY_NAMES
 from decube.parts.orchestrator.model.kinds import FLOW_SCHEMAS, PRIORITY_LEVEL_CONFIGURATIONS
 from decube.parts.orchestrator.model.metadata import annotations_of, name_of, uid_of
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
@@ -152,8 +152,11 @@ class FlowControlFilter:
         levels = {name_of(level): level for level in stored}
         self._seats.configure({name: level["spec"] for name, level in levels.items()})
         self._classes, self._cached = [], {}
-        for entry in self._schemas.entries():
-            schema = decode_stored_object(FLOW_SCHEMAS, entry.row.value, 0)
+        rows = (entry.row.value for entry in self._schemas.entries())
+        schemas = [decode_stored_object(FLOW_SCHEMAS, value, 0) for value in rows]
+        if not any(name_of(schema) in MANDATORY_NAMES for schema in schemas):
+            return  # No upgraded server has led yet, and marked the schemas that stay inactive.
+        for schema in schemas:
             if INACTIVE in annotations_of(schema):
                 continue
             spec = schema.get("spec", {})

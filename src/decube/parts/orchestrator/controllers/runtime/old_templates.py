@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from decube.parts.orchestrator.controllers.runtime.plan import CreateStep, warning_event
 from decube.parts.orchestrator.model.kinds import JOBS, PERSISTENT_VOLUME_CLAIMS, PODS, REPLICA_SETS
-from decube.parts.orchestrator.model.metadata import annotations_of, with_annotations
+from decube.parts.orchestrator.model.metadata import annotations_of, with_annotations, with_metadata
 from decube.parts.orchestrator.registry.upgrade_marks import OLD_TEMPLATE, PROBLEM_REASONS
 
 if TYPE_CHECKING:
@@ -19,13 +19,22 @@ _CREATED_FROM_TEMPLATES: Final = (PODS, JOBS, REPLICA_SETS, PERSISTENT_VOLUME_CL
 
 
 def pass_on_old_template_mark(owner: AnyObject, plan: ReconcilePlan) -> None:
-    """If an owner has the mark, add it to the objects that its plan creates, and warn."""
-    if (explanation := annotations_of(owner).get(OLD_TEMPLATE)) is None:
-        return
-    warning = warning_event(PROBLEM_REASONS[OLD_TEMPLATE], f"This workload {explanation}")
+    """Let the objects that a plan creates have the mark, with a warning, only if their owner has.
+
+    Otherwise a user could write it into the annotations of a template.
+    """
+    explanation = annotations_of(owner).get(OLD_TEMPLATE)
     for index, step in enumerate(plan.steps):
-        if isinstance(step, CreateStep) and step.kind in _CREATED_FROM_TEMPLATES:
+        if not isinstance(step, CreateStep) or step.kind not in _CREATED_FROM_TEMPLATES:
+            continue
+        if explanation is not None:
             marked = with_annotations(step.obj, {OLD_TEMPLATE: explanation})
             plan.steps[index] = replace(step, obj=marked)
+            warning = warning_event(PROBLEM_REASONS[OLD_TEMPLATE], f"This workload {explanation}")
             if warning not in plan.events:
                 plan.events.append(warning)
+        elif OLD_TEMPLATE in annotations_of(step.obj):
+            annotations = dict(annotations_of(step.obj))
+            del annotations[OLD_TEMPLATE]
+            unmarked = with_metadata(step.obj, {"annotations": annotations})
+            plan.steps[index] = replace(step, obj=unmarked)
