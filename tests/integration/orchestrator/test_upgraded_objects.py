@@ -200,6 +200,19 @@ def test_a_dry_run_against_the_old_server_names_each_object(old_server: tuple[Pa
     assert plan.endswith(": 10\n")  # with the ReplicaSet
 
 
+def test_todays_commands_work_with_the_old_server(server: Orchestrator, tmp_path: Path) -> None:
+    (tmp_path / "old").mkdir()
+    server.command[0] = str(extract_old_program(tmp_path / "old"))
+    server.ensure_started()
+    (manifest := tmp_path / "budget.yaml").write_text(BUDGET % ("applied", ""))
+    decube(server, "apply", "-f", str(manifest))
+    assert "applied" in decube(server, "get", "pdb")
+    assert decube(server, "kubeconfig", "-o", "name") == f"{server.kubeconfig}\n"
+    environment = {**server.client_environment(), "DECUBE_ADDRESS": server.rest_address}
+    deleted = Cli(environment)("delete", "pdb/applied")
+    assert (deleted.returncode, deleted.stderr) == (0, "")
+
+
 def test_an_upgraded_server_waits_for_the_migration_while_an_old_one_leads(
     old_server: tuple[Path, str], tmp_path: Path
 ) -> None:

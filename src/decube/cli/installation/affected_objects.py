@@ -2,24 +2,19 @@
 
 import os
 from collections.abc import Callable
-from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import msgspec
 
-from decube.cli.orchestrator.connection import find_kubeconfig_in_data_dir
 from decube.cli.orchestrator.options import Cluster, Session
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import escape_controls
-from decube.client.local_token import LOCAL_ACCESS
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
-from decube.client.routes import KUBERNETES_MOUNT
 from decube.installation.layout import Layout
 from decube.installation.local_server import LocalServer
 from decube.kit.clock import SystemClock
-from decube.kit.errors import DecubeError, Denied, NotFound, Unauthenticated, Unimplemented
-from decube.kit.ids import RandomIds
+from decube.kit.errors import DecubeError, NotFound
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.migrations.preview import AffectedObject
@@ -35,11 +30,7 @@ def print_for_cluster(kubeconfig: Path | None, address: str, output: str) -> Non
     except NotFound:
         if kubeconfig is not None:
             raise
-        client = cluster.server().client()
-        if found := _kubeconfig_of_old_server(client):
-            affected = Cluster(kubeconfig=found).run(_list_affected_objects)
-        else:
-            affected = _list_affected_roles(client)
+        affected = _list_affected_roles(cluster.server().client())
     if output == "table":
         _announce(affected, print_line)
     else:
@@ -63,25 +54,6 @@ def _installed_kubeconfig(layout: Layout) -> Path | None:
     """Return the administrator's kubeconfig of an installed server, if this user may read it."""
     kubeconfig = LocalServer(layout.server_data).kubeconfig
     return kubeconfig if os.access(kubeconfig, os.R_OK) else None
-
-
-def _kubeconfig_of_old_server(client: RestClient) -> Path | None:
-    """Return the kubeconfig of a local server, or None if it has no Kubernetes API.
-
-    Release a9347073 does not announce that API. Raises `NotFound` and `Denied`.
-    """
-    try:
-        with suppress(Denied, Unauthenticated):  # Only an API that exists can reject a request.
-            client.call("GET", f"{KUBERNETES_MOUNT}/version")
-    except Unimplemented:
-        return None
-    file = client.call("GET", LOCAL_ACCESS, query={"nonce": RandomIds().token()})["file"]
-    if not file or not client.is_local:
-        raise NotFound(
-            f"{client.address} does not say where its kubeconfig is",
-            hint="run this command on its machine, or give --kubeconfig",
-        )
-    return find_kubeconfig_in_data_dir(Path(file).parent)
 
 
 async def _list_affected_objects(session: Session) -> "list[AffectedObject]":

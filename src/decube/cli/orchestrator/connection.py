@@ -41,9 +41,9 @@ _LOGIN_HINT: Final = "`decube login` stores your token; an administrator creates
 class Connection(NamedTuple):
     """A server with the Kubernetes API, and the user who calls it.
 
-    `address` and `ca` belong to the API's own port; `servers` has that address of each living
-    server, by name. For the server's owner, `owner_file` is the admin kubeconfig; for others,
-    `user` is the user that `client` authenticates as.
+    `address` and `ca` belong to the API's own port, if it is known; `servers` has that address of
+    each living server, by name. For the server's owner, `owner_file` is the admin kubeconfig; for
+    others, `user` is the user that `client` authenticates as.
     """
 
     client: "RestClient"
@@ -162,8 +162,8 @@ def _discover_kubernetes_api(client: "RestClient") -> tuple[Connection, Path | N
 
     try:
         details = read_connection_details(client)
-    except Unimplemented as error:
-        raise NotFound(f"{client.address} has no Kubernetes API", hint=_START_HINT) from error
+    except Unimplemented:
+        return _discover_api_of_old_server(client)
     except Unavailable as error:
         error.details = error.details or {"hint": NO_ORCHESTRATOR_HINT}
         raise
@@ -176,6 +176,18 @@ def _discover_kubernetes_api(client: "RestClient") -> tuple[Connection, Path | N
     file = Path(details["kubeconfig"])
     is_own = file.match(str(_ADMIN_KUBECONFIG)) and has_ca(file, connection.ca)
     return connection, file if is_own else None
+
+
+def _discover_api_of_old_server(client: "RestClient") -> tuple[Connection, Path | None]:
+    """Like `_discover_kubernetes_api`, but only the owner learns the API's own port."""
+    from decube.cli.orchestrator.old_server import find_owner_kubeconfig, serves_kubernetes_api
+    from decube.client.kubernetes.kubeconfig import read_cluster
+
+    if not serves_kubernetes_api(client):
+        raise NotFound(f"{client.address} has no Kubernetes API", hint=_START_HINT)
+    file = find_owner_kubeconfig(client)
+    url, ca = read_cluster(file) if file else ("", b"")
+    return Connection(client, url.removeprefix("https://"), ca.decode(), {}), file
 
 
 def _certificate_user(client: "RestClient") -> dict[str, Any]:

@@ -137,6 +137,11 @@ def _program() -> str:
 def _user_kubeconfig(connection: Connection, options: Server, server: str) -> bytes:
     """Return a kubeconfig with the credentials of a logged-in user."""
     client = connection.client
+    if not connection.ca:
+        raise Invalid(
+            f"{client.address} is of an older release, which does not tell users its CA",
+            hint="upgrade it, or copy kubernetes/kubeconfig from its data directory",
+        )
     is_reachable = client.is_local or not is_loopback_url(connection.address)
     if client.token and (server or is_reachable):
         cluster = {

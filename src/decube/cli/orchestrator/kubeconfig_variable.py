@@ -121,7 +121,7 @@ def _is_cluster_of(client: "RestClient", cluster: "ClusterLocation") -> bool:
     try:
         details = read_connection_details(client)
     except Unimplemented:
-        return False
+        return _is_cluster_of_old_server(client, cluster)
     if not _has_ca(details):
         raise unexpected_response("the JSON of another API")  # many programs use port 8080
     if cluster.ca.strip() != details["certificate_authority"].encode().strip():
@@ -137,6 +137,14 @@ def _is_cluster_of(client: "RestClient", cluster: "ClusterLocation") -> bool:
 
 def _has_ca(details: object) -> bool:
     return isinstance(details, dict) and "certificate_authority" in details
+
+
+def _is_cluster_of_old_server(client: "RestClient", cluster: "ClusterLocation") -> bool:
+    from decube.cli.orchestrator.old_server import find_owner_kubeconfig
+    from decube.client.kubernetes.kubeconfig import locate_cluster
+
+    file = find_owner_kubeconfig(client)
+    return file is not None and locate_cluster(file) == cluster
 
 
 def _endpoint(url: str) -> tuple[str | None, int]:
