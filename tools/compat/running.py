@@ -22,7 +22,7 @@ _OPTIONS: Final = (
     *("-q", "--tb=short", "--no-summary", "--no-header", "--continue-on-collection-errors"),
     *("-p", "compat_plugin", "-p", "tests.support.warm_start"),
     *("-p", "no:cacheprovider", "-p", "no:faker", "-p", "no:schemathesis"),
-    *("-m", "not slow", "-p", "tests.support.directories"),
+    *("-p", "tests.support.directories"),
     # A socket that one test left open would fail whichever test collects it.
     *("-W", "ignore::ResourceWarning", "-W", "ignore::pytest.PytestUnraisableExceptionWarning"),
 )

@@ -12,6 +12,7 @@ import shutil
 import subprocess
 from functools import cache
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, Final
 
 import compat_internals
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
 _PYTHON_API: Final = re.compile(
     r"^ *from decube(\.db|\.pytest_plugin| import db)|decube_cluster", re.MULTILINE
 )
+_GUIDES: Final = "integration/tour/"
 _ERROR_CHARACTERS_MAX: Final = 6000
 _FREE_BYTES_MIN: Final = 2 << 30
 
@@ -62,6 +64,7 @@ class Recorder:
             item
             for item in items
             if not excluded.search(name := _name(item.nodeid))
+            and (name.startswith(_GUIDES) or not item.get_closest_marker("slow"))
             and name not in done
             and (only is None or name in only)
         ]
@@ -154,18 +157,18 @@ def _free_disk(tmp_path: Path) -> Iterator[None]:
 
 
 @pytest.fixture(scope="session", autouse=True)
-def _todays_product(
-    pytestconfig: pytest.Config,
-    tmp_path_factory: pytest.TempPathFactory,
-    warm_starts: object,  # noqa: ARG001 - it comes first
-) -> None:
+def _todays_product(pytestconfig: pytest.Config, warm_starts: object) -> None:  # noqa: ARG001 - it comes first
+    _check_product(Path(pytestconfig.pluginmanager.get_plugin("compat-recorder").plan["root"]))
+
+
+@cache  # Some releases set up all fixtures again after a failure.
+def _check_product(root: Path) -> None:
     """Check that the release's own way to start a server, and its imports, lead to today's code."""
     from tools.servers import DECUBE, NodeProcess  # noqa: PLC0415
 
     import decube.db  # noqa: PLC0415
 
-    root = Path(pytestconfig.pluginmanager.get_plugin("compat-recorder").plan["root"])
-    with NodeProcess(tmp_path_factory.mktemp("today")) as server:
+    with TemporaryDirectory() as directory, NodeProcess(Path(directory)) as server:
         server.ensure_started()
         mapped = re.findall(
             r"/\S*/decube\w*/_native\S*", Path(f"/proc/{server.pid}/maps").read_text()
