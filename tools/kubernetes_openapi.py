@@ -4,7 +4,7 @@
 
 The descriptions and types are those of the PyPI package `kubernetes-validate` (Apache-2.0), a
 requirement of building DeCube. There is one document for each version of a group, compressed as it
-is served, in `src/decube/parts/orchestrator/model/schema/openapi/`, which the wheel contains. The
+is served, in `src/decube/kube/schema/openapi/`, which the wheel contains. The
 server assembles the OpenAPI v2 document from the definitions in `v2_definitions.gz` there.
 """
 
@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 PACKAGE = "kubernetes-validate"
-SCHEMA = Path(__file__).resolve().parent.parent / "src/decube/parts/orchestrator/model/schema"
+SCHEMA = Path(__file__).resolve().parent.parent / "src/decube/kube/schema"
 OUT = SCHEMA / "openapi"
 ENUMS = SCHEMA / "enums.json"
 STAMP = OUT / "VERSION"

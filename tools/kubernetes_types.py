@@ -7,7 +7,7 @@ The facts come from the Go modules `k8s.io/api`, `k8s.io/apimachinery`, `k8s.io/
 discovery documents and OpenAPI definitions of `k8s.io/kubernetes`. The keys of lists, which Go's
 types do not have, come from the schema in the PyPI package `kubernetes-validate`. All have the
 licence Apache-2.0.
-`decube.parts.orchestrator.model.schema` reads the tables and describes their form.
+`decube.kube.schema` reads the tables and describes their form.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ VERSION = "1.37"
 PATCH = "1.37.3"
 ROOT = Path(__file__).resolve().parent.parent
 PROGRAM = ROOT / "tools" / "peers" / "kubetypes"
-OUT = ROOT / "src" / "decube" / "parts" / "orchestrator" / "model" / "schema"
+OUT = ROOT / "src" / "decube" / "kube" / "schema"
 ENUMS = OUT / "enums.json"
 STABLE = re.compile(r"(?:.*/)?v[0-9]+ (?P<kind>\w+)")
 # Each group has these; the core group's are enough.

@@ -17,32 +17,32 @@ from decube.access.authorization.rules import Rule, RuleSet
 from decube.access.control import AccessControl
 from decube.access.guarded_mode import is_guarded
 from decube.access.permissions import PUBLIC, Attributes, Permission
+from decube.api.access_control.local_access import LocalAccessPart
+from decube.api.access_control.part import AccessPart
+from decube.api.keys.part import KeysPart
+from decube.api.leases.part import LeasesPart
+from decube.api.pods.part import PodsPart
+from decube.api.problems.part import ProblemsPart
+from decube.api.replication.part import ReplicationPart
 from decube.config.sections.access import AccessSettings
 from decube.config.sections.jobs import JobsSettings
 from decube.config.sections.snapshot import SnapshotSettings
 from decube.config.settings import Settings
 from decube.daemon.api.part import NodePart
+from decube.daemon.maintenance.part import MaintenancePart
 from decube.daemon.peer_files.location_check import LocationCheck
+from decube.etcd_clusters.part import EtcdClustersPart
+from decube.jobs.part import JobsNeeds, jobs_parts
 from decube.kit.clock import SystemClock
 from decube.objects.codec import UnreadableRows
-from decube.parts.access.local_access import LocalAccessPart
-from decube.parts.access.part import AccessPart
-from decube.parts.etcd_clusters.part import EtcdClustersPart
-from decube.parts.jobs.part import JobsNeeds, jobs_parts
-from decube.parts.keys.part import KeysPart
-from decube.parts.leases.part import LeasesPart
-from decube.parts.maintenance.part import MaintenancePart
-from decube.parts.orchestrator.connection_details import ConnectionDetailsPart
-from decube.parts.orchestrator.node_registry.rest import LegacyNodeHeartbeatRoutes
-from decube.parts.pods.part import PodsPart
-from decube.parts.problems.part import ProblemsPart
-from decube.parts.replication.part import ReplicationPart
-from decube.parts.snapshots.dependencies import ServerRole
-from decube.parts.snapshots.part import SnapshotsPart
-from decube.parts.web.part import WebPart
+from decube.orchestrator.connection_details import ConnectionDetailsPart
+from decube.orchestrator.node_registry.rest import LegacyNodeHeartbeatRoutes
 from decube.serving.rest.openapi.docs_page import DocsRoutes
 from decube.serving.rest.routing import Endpoint, RestRoutes, RestStreams
 from decube.serving.rest.streams import Drain
+from decube.snapshots.dependencies import ServerRole
+from decube.snapshots.part import SnapshotsPart
+from decube.web.part import WebPart
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

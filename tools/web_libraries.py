@@ -3,7 +3,7 @@
     python tools/web_libraries.py
 
 They are ES modules from npm, pinned by version and hash. So the build needs neither Node nor a
-bundler, and the page no other site. The files go to `src/decube/parts/web/libraries/`, which
+bundler, and the page no other site. The files go to `src/decube/web/libraries/`, which
 the wheel contains. `NPM_CONFIG_REGISTRY` names another registry.
 """
 
@@ -20,7 +20,7 @@ import urllib.request
 from pathlib import Path
 from typing import Final, NamedTuple
 
-OUT: Final = Path(__file__).resolve().parent.parent / "src/decube/parts/web/libraries"
+OUT: Final = Path(__file__).resolve().parent.parent / "src/decube/web/libraries"
 STAMP: Final = OUT / "VERSION"
 REGISTRY: Final = "https://registry.npmjs.org"
 _TIMEOUT_S: Final = 30

@@ -7,7 +7,7 @@ from typing import Literal, Protocol, TypeAlias, final
 _State: TypeAlias = Literal["alive", "suspect", "dead", "left"]
 
 class _GossipOptions(Protocol):
-    """See `decube.parts.etcd_clusters.peers.gossip.GossipOptions`."""
+    """See `decube.etcd_clusters.peers.gossip.GossipOptions`."""
 
     @property
     def listen(self) -> str: ...

@@ -15,31 +15,31 @@ from tests.support.waiting import WAIT_S_MAX
 
 from decube.access.control import AccessControl
 from decube.access.web_sessions import WebSessions
+from decube.api.access_control.part import AccessPart
+from decube.api.keys.part import KeysPart
+from decube.api.leases.part import LeasesPart
+from decube.api.pods.part import PodsPart
+from decube.api.problems.part import ProblemsPart
+from decube.api.replication.part import ReplicationPart
 from decube.config.sections.access import AccessSettings
 from decube.config.sections.snapshot import SnapshotSettings
 from decube.daemon.api.part import NodePart
+from decube.daemon.maintenance.part import MaintenancePart
+from decube.etcd_clusters.known_clusters import ClusterStatusCache
+from decube.etcd_clusters.part import EtcdClustersPart
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.kit.net.addresses import Address
 from decube.objects.codec import UnreadableRows
-from decube.parts.access.part import AccessPart
-from decube.parts.etcd_clusters.known_clusters import ClusterStatusCache
-from decube.parts.etcd_clusters.part import EtcdClustersPart
-from decube.parts.keys.part import KeysPart
-from decube.parts.leases.part import LeasesPart
-from decube.parts.maintenance.part import MaintenancePart
-from decube.parts.pods.part import PodsPart
-from decube.parts.problems.part import ProblemsPart
-from decube.parts.replication.part import ReplicationPart
-from decube.parts.snapshots.dependencies import ServerRole
-from decube.parts.snapshots.part import SnapshotsPart
-from decube.parts.web.live import LiveUpdates
-from decube.parts.web.part import WebPart
 from decube.serving.grpc.dependencies import GrpcDependencies, GrpcOptions
 from decube.serving.grpc.server import GrpcServer
 from decube.serving.node_info import NodeInfo
 from decube.serving.rest.dependencies import RestDependencies, RestOptions
 from decube.serving.rest.server import RestServer
+from decube.snapshots.dependencies import ServerRole
+from decube.snapshots.part import SnapshotsPart
+from decube.web.live import LiveUpdates
+from decube.web.part import WebPart
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

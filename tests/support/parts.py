@@ -9,14 +9,25 @@ if TYPE_CHECKING:
     import pytest
 
 TESTS: Final = Path(__file__).resolve().parents[1]
+PACKAGES_OF_PARTS: Final = {
+    "orchestrator": (
+        "orchestrator", "controllers", "scheduler", "apiserver", "registry", "agent", "kube",
+    ),
+    **{name: (name,) for name in ("jobs", "etcd_clusters", "snapshots", "web")},
+    **{
+        part.parent.name: (f"api/{part.parent.name}",)
+        for part in TESTS.parent.glob("src/decube/api/*/part.py")
+    },
+}  # fmt: skip
+"""The packages of `src/decube` that make up each feature of the server."""
 # A test file belongs to the first part that lists a name in its path below `tests/unit`,
 # `tests/integration` and so on. The names are matched without `test_` and `.py`.
 PARTS: Final = {
     "releases": "compatibility packaging installation tour deploy pb",
     "nodes": "containers agent host_network dns service_proxy network_policies policies node_state "
     "runtime_reports",
-    "apiserver": "conformance/orchestrator apiserver registry validation orchestrator/model",
-    "orchestrator": "orchestrator reconcile conformance_lab",
+    "apiserver": "conformance/orchestrator apiserver registry kube",
+    "orchestrator": "orchestrator controllers scheduler reconcile conformance_lab",
     "jobs": "jobs executor",
     "etcd-clusters": "etcd_clusters growth",
     "web": "web",
@@ -29,7 +40,7 @@ PARTS: Final = {
     "cli": "cli client dev doctor",
     "daemon": "daemon config kit support ports soak bench_page",
     "store": "store store_embedded store_remote store_tikv crash robustness objects",
-    "rest": "rest grpc serving parts model services",
+    "rest": "rest grpc serving api model services",
 }
 
 

@@ -13,14 +13,12 @@ from typing import TYPE_CHECKING, TypedDict
 
 import msgspec
 from msgspec import inspect
+from tests.support.parts import PACKAGES_OF_PARTS
 from tests.tidy.test_size import ROOT, tracked
 
-from decube.parts.orchestrator.model.schema.types import (
-    json_fields_of_struct,
-    read_go_struct_definitions_json,
-)
-from decube.parts.orchestrator.scheduler import structs
-from decube.parts.orchestrator.scheduler.event_handlers import WATCHED_KINDS
+from decube.kube.schema.types import json_fields_of_struct, read_go_struct_definitions_json
+from decube.scheduler import structs
+from decube.scheduler.event_handlers import WATCHED_KINDS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -49,7 +47,9 @@ EXEMPT_FIELDS = {
 
 def partial_types() -> Iterator[type]:
     pattern = re.compile(rf"^class (_?Partial\w+|{'|'.join(DECODED_TYPES)})\(", re.MULTILINE)
-    for path in tracked("src/decube/parts/orchestrator/*.py"):
+    for path in tracked(
+        *(f"src/decube/{package}/*.py" for package in PACKAGES_OF_PARTS["orchestrator"])
+    ):
         module = ".".join(path.relative_to(ROOT / "src").with_suffix("").parts)
         for name in pattern.findall(path.read_text()):
             yield getattr(import_module(module), name)

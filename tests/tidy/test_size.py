@@ -28,7 +28,7 @@ def tracked(*patterns: str) -> list[Path]:
 
 
 def is_generated(path: Path) -> bool:
-    return "pb" in path.parts or path.as_posix().endswith("orchestrator/model/api.pyi")
+    return "pb" in path.parts or path.as_posix().endswith("kube/api.pyi")
 
 
 def said(path: Path) -> str:

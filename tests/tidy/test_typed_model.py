@@ -9,7 +9,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 PROGRAM = """
-from decube.parts.orchestrator.model.api import Pod
+from decube.kube.api import Pod
 def misspelled(pod: Pod) -> None:
     print(pod["spec"]["nodeName"], pod["spec"].get("nodeName"), "nodeName" in pod["spec"])
     print(pod["spec"]["indexed"])

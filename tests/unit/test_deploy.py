@@ -19,9 +19,9 @@ from tests.support.tools import require
 from decube.cli.command_list import app
 from decube.cli.parsing.cyclopts_app import to_cyclopts
 from decube.config.load import load
+from decube.etcd_clusters.configuration.file import read_cluster_file
+from decube.etcd_clusters.configuration.translation import keys_without_effect
 from decube.kit.exit_codes import ExitCode
-from decube.parts.etcd_clusters.configuration.file import read_cluster_file
-from decube.parts.etcd_clusters.configuration.translation import keys_without_effect
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from tests.support.orchestrator.api_servers import RawResponse
     from tests.support.orchestrator.comparison import ApiComparison
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kube.metadata import Object
     from tools.addons.manifests import Manifest
 
 _OPTIONS: Final = "fieldManager=kubectl&fieldValidation=Strict"

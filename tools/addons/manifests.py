@@ -10,7 +10,7 @@ from decube.kit.documents.yaml_reader import YamlError, parse_documents
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kube.metadata import Object
 
 _FIRST_KINDS: Final = ("Namespace", "CustomResourceDefinition", "PriorityClass", "ServiceAccount")
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from tests.support.orchestrator.api_servers import RawResponse, Request
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kube.metadata import Object
 
 _FLAGS: Final = (
     "--advertise-address=192.0.2.1",  # There is no default route to take it from.

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
-from decube.parts.orchestrator.model.conditions import is_condition_true
-from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
+from decube.kube.conditions import is_condition_true
+from decube.kube.kinds import CUSTOM_RESOURCE_DEFINITIONS
 from tools.bench import planes
 from tools.bench.figures import Section, amount, table, verdict
 

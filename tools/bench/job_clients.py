@@ -9,14 +9,7 @@ import msgspec
 from decube.client.http_client import HttpClient, Request
 from decube.client.responses import error_from_response
 from decube.client.rest import RestClient
-from decube.parts.jobs.protocol import (
-    Registration,
-    Report,
-    ReportedState,
-    Session,
-    Work,
-    WorkRequest,
-)
+from decube.jobs.protocol import Registration, Report, ReportedState, Session, Work, WorkRequest
 
 if TYPE_CHECKING:
     from collections.abc import Callable

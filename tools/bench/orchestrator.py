@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
-from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, DEPLOYMENTS, PODS
+from decube.kube.kinds import CONFIG_MAPS, DEPLOYMENTS, PODS
 from tools.bench import planes
 from tools.bench.figures import MET, MISSED, Bench, Figure, Section
 from tools.bench.processes import cpu_s

@@ -12,14 +12,14 @@ import sys
 import time
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.agent.process import GC_THRESHOLDS
+from decube.agent.service_proxy.desired_state import DesiredProxyState
+from decube.agent.service_proxy.nft import delete_ipv4_and_ipv6_tables
+from decube.agent.service_proxy.nftables import NftablesProxier
+from decube.agent.service_proxy.table import TABLE_NAME
 from decube.client.kubernetes.informer import Change
-from decube.parts.orchestrator.agent.process import GC_THRESHOLDS
-from decube.parts.orchestrator.model.metadata import key_of
-from decube.parts.orchestrator.model.networks import SERVICE_NAME
-from decube.parts.orchestrator.service_proxy.desired_state import DesiredProxyState
-from decube.parts.orchestrator.service_proxy.nft import delete_ipv4_and_ipv6_tables
-from decube.parts.orchestrator.service_proxy.nftables import NftablesProxier
-from decube.parts.orchestrator.service_proxy.table import TABLE_NAME
+from decube.kube.metadata import key_of
+from decube.kube.networks import SERVICE_NAME
 from tools.bench.figures import MET, MISSED, Section
 
 if TYPE_CHECKING:

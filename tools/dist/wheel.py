@@ -73,7 +73,7 @@ def _record_web_libraries(tree: Path, package: Path) -> Iterator[Component]:
     static = package / "serving/rest/static"
     swagger_version = (static / "VERSION").read_text().partition("==")[2]
     libraries = [("swagger-ui-dist", swagger_version, static / "LICENSE")] + [
-        (library.name, library.version, package / "parts/web/libraries" / library.files["LICENSE"])
+        (library.name, library.version, package / "web/libraries" / library.files["LICENSE"])
         for library in web_libraries.LIBRARIES
     ]
     for name, version, text in libraries:

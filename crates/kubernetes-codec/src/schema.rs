@@ -1,4 +1,4 @@
-//! The table of Kubernetes' types. The orchestrator's `model/schema/types.py` describes its file.
+//! The table of Kubernetes' types. The orchestrator's `kube/schema/types.py` describes its file.
 
 use std::collections::HashMap;
 

@@ -32,7 +32,7 @@ struct Notice {
     is_notified: AtomicBool,
 }
 
-/// The attributes of `decube.parts.etcd_clusters.peers.gossip.GossipOptions`.
+/// The attributes of `decube.etcd_clusters.peers.gossip.GossipOptions`.
 #[derive(FromPyObject)]
 pub(crate) struct GossipOptions {
     listen: String,

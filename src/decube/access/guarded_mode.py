@@ -53,7 +53,7 @@ _OPEN_RESOURCES: Final = frozenset(
         *((GROUP, name) for name in ("clusters", "leases", "metrics", "nodeinfo")),
         # They only respond that access control is off, which executors wait for.
         *((GROUP, name) for name in ("signedtokens", "signedtokens/verify")),
-        # In every mode these are only for the owner; see `parts.jobs.api.local_access`.
+        # In every mode these are only for the owner; see `jobs.api.local_access`.
         *((GROUP, name) for name in ("jobs", "jobs/secrets", "runs", "runs/log", "schedules")),
         *((GROUP, name) for name in ("executors", "executors/work", "triggers")),
         *((GROUP, name) for name in ("runs/approve", "runs/files", "runs/reject")),
@@ -69,7 +69,7 @@ _OPEN_PERMISSIONS: Final = frozenset(
     }
 )
 _IDENTIFIED: Final = frozenset(
-    # Only known users change pods with containers; see `parts.pods`.
+    # Only known users change pods with containers; see `api.pods`.
     {
         ("", "pods"),
         (GROUP, "keys"),

@@ -19,6 +19,16 @@ from decube.access.guarded_mode import GuardedMode
 from decube.access.planted_tokens import mark_planted_tokens
 from decube.access.restores import AccessPreserver
 from decube.access.web_sessions import WebSessions
+from decube.api.access_control.local_access import LocalAccessPart
+from decube.api.access_control.part import AccessPart
+from decube.api.keys.part import KeysPart
+from decube.api.leases.part import LeasesPart
+from decube.api.leases.service import LEASES
+from decube.api.pods.part import PodsPart
+from decube.api.pods.real_pods import RealPods
+from decube.api.pods.service import PODS
+from decube.api.problems.part import ProblemsPart
+from decube.api.replication.part import ReplicationPart
 from decube.client.local_token import ensure_token
 from decube.config.local_files import serves_files_of_peers
 from decube.config.replication import unused_peers
@@ -26,14 +36,15 @@ from decube.daemon.api.part import NodePart
 from decube.daemon.health.server import HealthSocket
 from decube.daemon.health.unused_peers import UnusedPeers
 from decube.daemon.keyring import open_keyring
+from decube.daemon.maintenance.part import MaintenancePart
 from decube.daemon.metrics import node_metrics
 from decube.daemon.peer_files.location_check import LocationCheck
 from decube.daemon.problems.server import server_problem_sources
 from decube.daemon.process import ping_watchdog, watchdog_interval_s
 from decube.daemon.recovery.gate import GatedStore
 from decube.daemon.recovery.server import ServerRecovery, open_recovery
-from decube.election.election import Candidate
-from decube.election.leadership import Leadership
+from decube.etcd_clusters.known_clusters import ClusterStatusCache
+from decube.etcd_clusters.part import EtcdClustersPart
 from decube.keyring.snapshots import SnapshotKeys
 from decube.kit import logging
 from decube.kit.clock import SystemClock
@@ -46,26 +57,15 @@ from decube.kit.tasks import cancel_and_wait
 from decube.model.replication import NOT_REPLICATED
 from decube.model.reserved_keys import OwnerToken
 from decube.objects.codec import UnreadableRows
-from decube.parts.access.local_access import LocalAccessPart
-from decube.parts.access.part import AccessPart
-from decube.parts.etcd_clusters.known_clusters import ClusterStatusCache
-from decube.parts.etcd_clusters.part import EtcdClustersPart
-from decube.parts.keys.part import KeysPart
-from decube.parts.leases.part import LeasesPart
-from decube.parts.leases.service import LEASES
-from decube.parts.maintenance.part import MaintenancePart
-from decube.parts.pods.part import PodsPart
-from decube.parts.pods.real_pods import RealPods
-from decube.parts.pods.service import PODS
-from decube.parts.problems.part import ProblemsPart
-from decube.parts.replication.part import ReplicationPart
-from decube.parts.snapshots.dependencies import ServerRole, allow_restore
-from decube.parts.snapshots.part import SnapshotsPart
-from decube.parts.web.live import LiveUpdates
-from decube.parts.web.part import WebPart
 from decube.serving.certificate_watch import CertificateWatch
 from decube.serving.part import Part, Task
+from decube.snapshots.dependencies import ServerRole, allow_restore
+from decube.snapshots.part import SnapshotsPart
+from decube.store.election.election import Candidate
+from decube.store.election.leadership import Leadership
 from decube.store.metered import MeteredStore
+from decube.web.live import LiveUpdates
+from decube.web.part import WebPart
 
 if TYPE_CHECKING:
     from prometheus_client import CollectorRegistry
@@ -80,10 +80,10 @@ if TYPE_CHECKING:
     from decube.daemon.listeners import Listeners
     from decube.daemon.node_state import NodeState
     from decube.daemon.orchestrator import Orchestrator
-    from decube.election.leadership import LeaderWork
     from decube.keyring.service import Keyring
-    from decube.parts.web.sign_ins import SignIns
+    from decube.store.election.leadership import LeaderWork
     from decube.store.protocol import Store
+    from decube.web.sign_ins import SignIns
 
 _DAY_S = 24 * 60 * 60
 
@@ -361,8 +361,8 @@ def _store_tasks(
 
 
 async def _create_jobs_parts(node: NodeState, dependencies: _PartDependencies) -> tuple[Part, ...]:
-    await asyncio.to_thread(importlib.import_module, "decube.parts.jobs.part")
-    from decube.parts.jobs.part import JobsNeeds, jobs_parts  # noqa: PLC0415 - preloaded
+    await asyncio.to_thread(importlib.import_module, "decube.jobs.part")
+    from decube.jobs.part import JobsNeeds, jobs_parts  # noqa: PLC0415 - preloaded
 
     needs = JobsNeeds(
         store=dependencies.recovery.gate,
@@ -383,7 +383,7 @@ async def _create_orchestrator(
 ) -> Orchestrator:
     """Create the orchestrator, and let it admit the pods and roles that other parts write."""
     keys = await asyncio.to_thread(
-        importlib.import_module, "decube.parts.orchestrator.identity.key_derivation"
+        importlib.import_module, "decube.apiserver.identity.key_derivation"
     )
     await asyncio.gather(
         asyncio.to_thread(keys.precompute_ca_and_token_keys, dependencies.keyring.identity()),
@@ -456,11 +456,9 @@ async def _create_oidc_sign_in(
     """Return the OIDC sign-in, or None without `access.authentication_file`."""
     if not file:
         return None
-    await asyncio.to_thread(importlib.import_module, "decube.parts.web.sign_ins")
-    from decube.access.authentication.issuers.configuration import (  # noqa: PLC0415 - preloaded
-        read_configuration,
-    )
-    from decube.parts.web.sign_ins import SignIns  # noqa: PLC0415 - preloaded
+    await asyncio.to_thread(importlib.import_module, "decube.web.sign_ins")
+    from decube.access.authentication.issuers.configuration import read_configuration  # noqa: PLC0415 - preloaded
+    from decube.web.sign_ins import SignIns  # noqa: PLC0415 - preloaded
 
     return SignIns(
         read_configuration(Path(file)),

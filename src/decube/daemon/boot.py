@@ -102,7 +102,7 @@ def _validate_snapshot_settings(snapshots: SnapshotSettings, data_directory: Pat
     if not snapshots.has_location_or_keys:
         return  # saves the import
     import_structlog()
-    from decube.parts.snapshots.locations import open_configured_location  # noqa: PLC0415 - see above
+    from decube.snapshots.locations import open_configured_location  # noqa: PLC0415 - see above
 
     open_configured_location(snapshots, data_directory)
 

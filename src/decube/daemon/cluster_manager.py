@@ -11,24 +11,20 @@ from typing import TYPE_CHECKING
 import structlog
 
 from decube.daemon.data_directory import DataDirectory
-from decube.daemon.process import (
-    ping_watchdog,
-    run_until_signal,
-    watchdog_interval_s,
-)
+from decube.daemon.process import ping_watchdog, run_until_signal, watchdog_interval_s
+from decube.etcd_clusters.configuration.translation import keys_without_effect, translate
+from decube.etcd_clusters.manager import Manager
 from decube.kit import logging
 from decube.kit.process.installed_package import installed_package
 from decube.kit.process.memory import release_large_blocks_on_free
 from decube.kit.process.service_manager import notify_systemd
 from decube.kit.supervision import run_supervised
 from decube.kit.version import product_version
-from decube.parts.etcd_clusters.configuration.translation import keys_without_effect, translate
-from decube.parts.etcd_clusters.manager import Manager
 from decube.serving.part import Task
 
 if TYPE_CHECKING:
-    from decube.parts.etcd_clusters.configuration.file import ClusterFile
-    from decube.parts.etcd_clusters.configuration.translation import ManagerConfig
+    from decube.etcd_clusters.configuration.file import ClusterFile
+    from decube.etcd_clusters.configuration.translation import ManagerConfig
 
 _log = structlog.get_logger("decube.cluster")
 

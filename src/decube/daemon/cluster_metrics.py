@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Final
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
-from decube.parts.etcd_clusters.api.metrics import Metric, list_metrics
+from decube.etcd_clusters.api.metrics import Metric, list_metrics
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.etcd_clusters.manager import Manager
+    from decube.etcd_clusters.manager import Manager
 
 _INTERVAL_S: Final = 15.0
 

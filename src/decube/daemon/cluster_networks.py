@@ -6,12 +6,12 @@ import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from decube.agent.network.overlaps import read_host_subnets
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.model.cluster_networks import ClusterNetworks
-from decube.parts.orchestrator.agent.network.overlaps import read_host_subnets
-from decube.parts.orchestrator.registry.networks import (
+from decube.registry.networks import (
     load_or_initialize_cluster_networks,
     read_cluster_networks,
     read_cluster_networks_from_replica,

@@ -30,10 +30,10 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
     from pathlib import Path
 
+    from decube.api.replication.membership import Membership
     from decube.config.settings import Settings
     from decube.daemon.backends.backend import Backend
     from decube.daemon.node_state import NodeState
-    from decube.parts.replication.membership import Membership
 
 _INTERVAL_S: Final = 1.0
 _ROTATION_WAIT_S_MAX: Final = 5.0
@@ -255,10 +255,7 @@ class ServerKeyring:
             )
 
     async def _secret_of_newest_snapshot(self) -> str:
-        from decube.parts.snapshots.locations import (  # noqa: PLC0415 - rarely needed
-            SnapshotIndex,
-            open_configured_location,
-        )
+        from decube.snapshots.locations import SnapshotIndex, open_configured_location  # noqa: PLC0415 - rarely needed
 
         with suppress(DecubeError, TimeoutError):  # a location that is down does not stop a server
             async with asyncio.timeout(_LOCATION_S_MAX):

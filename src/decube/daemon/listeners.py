@@ -50,10 +50,10 @@ if TYPE_CHECKING:
     from decube.access.guard import Guard
     from decube.access.guarded_mode import GuardedMode
     from decube.access.web_sessions import WebSessions
+    from decube.api.replication.membership import Membership
     from decube.config.listeners import ListenerName
     from decube.config.settings import Settings
     from decube.daemon.orchestrator import Orchestrator
-    from decube.parts.replication.membership import Membership
     from decube.serving.part import Part
     from decube.serving.rest.transport.metrics import PortMetrics
     from decube.store.embedded import EmbeddedStore, EtcdListener, EtcdListenerOptions
@@ -94,10 +94,7 @@ class Listeners:
 
     async def open_peers(self, store: EmbeddedStore) -> Membership:
         """Start replication, and open its listener for peers. Raises `StartFailure`."""
-        from decube.parts.replication.membership import (  # noqa: PLC0415 - see above
-            Membership,
-            replication_options,
-        )
+        from decube.api.replication.membership import Membership, replication_options  # noqa: PLC0415 - see above
 
         with self._translate_listen_errors("peer"):
             resolved = await resolve_free_address(self._configured["peer"].address)
@@ -143,10 +140,7 @@ class Listeners:
 
     def _etcd_options(self, resolved: Address) -> EtcdListenerOptions:
         from decube.model.reserved_keys import OwnerToken  # noqa: PLC0415 - see above
-        from decube.store.embedded import (  # noqa: PLC0415 - see above
-            EtcdListenerOptions,
-            JwtOptions,
-        )
+        from decube.store.embedded import EtcdListenerOptions, JwtOptions  # noqa: PLC0415 - see above
 
         etcd = self._settings.etcd
         certificate = self._certificates.for_listener("etcd")
@@ -200,10 +194,7 @@ class Listeners:
         web_sessions: WebSessions,
     ) -> None:
         """Serve REST. Raises `StartFailure`."""
-        from decube.serving.rest.dependencies import (  # noqa: PLC0415 - see above
-            RestDependencies,
-            RestOptions,
-        )
+        from decube.serving.rest.dependencies import RestDependencies, RestOptions  # noqa: PLC0415 - see above
         from decube.serving.rest.server import RestServer  # noqa: PLC0415 - see above
 
         rest = self._settings.api.rest
@@ -247,14 +238,8 @@ class Listeners:
         guarded_mode: GuardedMode,
     ) -> None:
         """Serve gRPC. Raises `StartFailure`."""
-        from decube.serving.grpc.dependencies import (  # noqa: PLC0415 - see above
-            GrpcDependencies,
-            GrpcOptions,
-        )
-        from decube.serving.grpc.method_names import (  # noqa: PLC0415 - see above
-            CORE_METHODS,
-            JOB_METHODS,
-        )
+        from decube.serving.grpc.dependencies import GrpcDependencies, GrpcOptions  # noqa: PLC0415 - see above
+        from decube.serving.grpc.method_names import CORE_METHODS, JOB_METHODS  # noqa: PLC0415 - see above
         from decube.serving.grpc.server import GrpcServer  # noqa: PLC0415 - see above
 
         grpc = self._settings.api.grpc

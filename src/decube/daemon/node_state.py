@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     from decube.config.settings import Settings
     from decube.daemon.cluster_metrics import ClusterMetrics
     from decube.daemon.peer_files.client import PeerFileClient
+    from decube.etcd_clusters.service import ClusterService
     from decube.model.joining import Server, ServerList
-    from decube.parts.etcd_clusters.service import ClusterService
 
 
 class LeadershipSource(Protocol):

@@ -14,6 +14,9 @@ from typing import TYPE_CHECKING, Any, Final
 import structlog
 
 from decube.access.control import AlwaysOnGuard
+from decube.apiserver.http.limits import CONNECTION_LIMITS
+from decube.apiserver.identity.files import CredentialFileWriter
+from decube.apiserver.identity.renewal import CertificateRenewer
 from decube.client.destination import ServerAddress
 from decube.config.reserved_addresses import reserved_addresses_of_server
 from decube.daemon.cluster_networks import confirm_networks
@@ -23,8 +26,6 @@ from decube.daemon.own_address import ServerAddressTracker
 from decube.daemon.peer_files.client import PeerFileClients
 from decube.daemon.peer_files.server import PeerFileServer
 from decube.daemon.port_budgets import port_budget
-from decube.election.election import NO_TERM
-from decube.election.fenced import FencedStore
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError, Invalid
@@ -36,19 +37,18 @@ from decube.kit.process.interpreter import python_command
 from decube.kit.process.subprocesses import parent_death_signal
 from decube.kit.supervision import run_supervised
 from decube.kit.tasks import cancel_and_wait
-from decube.parts.orchestrator.apiserver.http.limits import CONNECTION_LIMITS
-from decube.parts.orchestrator.connection_details import ConnectionDetailsPart
-from decube.parts.orchestrator.identity.files import CredentialFileWriter
-from decube.parts.orchestrator.identity.renewal import CertificateRenewer
-from decube.parts.orchestrator.node_registry.configuration import (
+from decube.orchestrator.connection_details import ConnectionDetailsPart
+from decube.orchestrator.node_registry.configuration import (
     NodeHeartbeatConfig,
     read_node_heartbeat_config,
 )
-from decube.parts.orchestrator.options import ControlPlaneOptions
-from decube.parts.orchestrator.part import KubernetesControlPlanePart
+from decube.orchestrator.options import ControlPlaneOptions
+from decube.orchestrator.part import KubernetesControlPlanePart
 from decube.serving.part import Task
 from decube.serving.rest.streams import Drain
 from decube.serving.rest.transport.listener import HttpListener, ListenerOptions
+from decube.store.election.election import NO_TERM
+from decube.store.election.fenced import FencedStore
 from decube.store.wrappers import QuotaCheckedStore
 
 if TYPE_CHECKING:

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.agent.node_addresses import NodeAddressConfig, NodeAddressTracker
+from decube.agent.node_state.problems import NodeProblemTracker
 from decube.client.destination import FailoverList
 from decube.kit.net.addresses import Address
 from decube.kit.net.ip_families import ip_family_of
-from decube.parts.orchestrator.agent.node_addresses import NodeAddressConfig, NodeAddressTracker
-from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

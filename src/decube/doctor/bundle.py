@@ -37,7 +37,7 @@ from decube.kit.errors import AlreadyExists, DecubeError, Invalid, system_reason
 from decube.kit.files import create_file
 from decube.kit.text import read_text
 from decube.kit.version import product_version
-from decube.parts.orchestrator.model.metadata import name_of
+from decube.kube.metadata import name_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence

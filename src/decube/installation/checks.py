@@ -16,6 +16,8 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.agent import preflight
+from decube.agent.network.overlaps import HostSubnet, find_cidr_overlaps, read_host_subnets
 from decube.config.clusters import GOSSIP_PORT_OFFSET, PEER_PORT
 from decube.containers.containerd_paths import MACHINE_PATHS, listener_pid
 from decube.containers.managed_containerd import cni_plugin_directories
@@ -28,12 +30,6 @@ from decube.kit.errors import Conflict, system_reason
 from decube.kit.net.addresses import ALL_INTERFACES, Address
 from decube.kit.net.local_addresses import is_own_host
 from decube.kit.release import running_release
-from decube.parts.orchestrator.agent import preflight
-from decube.parts.orchestrator.agent.network.overlaps import (
-    HostSubnet,
-    find_cidr_overlaps,
-    read_host_subnets,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

@@ -6,14 +6,14 @@ import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from decube.agent.api_servers import ApiServerAddressTracker
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.installation.local_server import TIMEOUT_S, fetch_public
 from decube.kit.errors import Unavailable
-from decube.parts.orchestrator.agent.api_servers import ApiServerAddressTracker
-from decube.parts.orchestrator.model.kinds import NODES
-from decube.parts.orchestrator.model.metadata import name_of
-from decube.parts.orchestrator.model.version import parse_decube_agent_version
+from decube.kube.kinds import NODES
+from decube.kube.metadata import name_of
+from decube.kube.version import parse_decube_agent_version
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.installation.local_server import LocalServer
-    from decube.parts.orchestrator.model.api import Node
+    from decube.kube.api import Node
 
 
 class Component(NamedTuple):

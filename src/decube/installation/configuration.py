@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.agent.network.overlaps import read_host_subnets
 from decube.archives.location.factory import validate_location
 from decube.archives.location.history import LOG_HISTORY_FILE, SNAPSHOT_HISTORY_FILE, read_history
 from decube.config.keys import setting_value
@@ -27,7 +28,6 @@ from decube.kit.net.addresses import ALL_INTERFACES
 from decube.kit.net.ip_families import IPV6, ip_family_of
 from decube.kit.text import read_text
 from decube.model.free_networks import choose_free_networks
-from decube.parts.orchestrator.agent.network.overlaps import read_host_subnets
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

@@ -10,6 +10,7 @@ import asyncio
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
+from decube.agent.bootstrap import join_cluster
 from decube.client.join import request_join
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config, read_cluster
@@ -20,7 +21,6 @@ from decube.installation.steps import write_file
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Denied, Unauthenticated, Unavailable
 from decube.model.joining import JoinRequest
-from decube.parts.orchestrator.agent.bootstrap import join_cluster
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from decube.agent.node_name import determine_node_name
 from decube.installation.layout import UNITS, Installation
 from decube.installation.releases import current_release, release_directory
 from decube.installation.runtime import choose_containerd
@@ -16,9 +17,8 @@ from decube.kit.errors import Conflict, Invalid
 from decube.kit.net.addresses import Address, parse_address, read_public_ips
 from decube.kit.net.local_addresses import is_own_host, own_addresses
 from decube.kit.release import running_release
+from decube.kube.validation.formats import subdomain
 from decube.model.joining import Server
-from decube.parts.orchestrator.agent.node_name import determine_node_name
-from decube.parts.orchestrator.validation.formats import subdomain
 
 if TYPE_CHECKING:
     from decube.installation.layout import Layout, Role

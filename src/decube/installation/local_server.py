@@ -16,17 +16,14 @@ from decube.client.responses import failure_reason
 from decube.client.rest import RestClient
 from decube.client.routes import EXECUTORS
 from decube.client.tls import insecure_tls_context
-from decube.config.cluster_paths import (
-    MANAGER_SOCKET,
-    SERVER_MANAGER_DIRECTORY,
-)
+from decube.config.cluster_paths import MANAGER_SOCKET, SERVER_MANAGER_DIRECTORY
+from decube.etcd_clusters.types import ClusterStatus
 from decube.installation.server_list import read_server_state
 from decube.kit.errors import Unavailable, Unimplemented
 from decube.kit.http.connections import BlockingConnection
 from decube.kit.net.addresses import Address
 from decube.kit.net.unix_sockets import OWNER_SOCKET
 from decube.model.replication import NOT_REPLICATED, ReplicationState
-from decube.parts.etcd_clusters.types import ClusterStatus
 
 if TYPE_CHECKING:
     from datetime import datetime

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
+from decube.agent.bootstrap import has_kubeconfig_server_address, set_kubeconfig_server_address
 from decube.client.join import parse_server_address, pinned_fingerprint
 from decube.installation import releases, server_data, services
 from decube.installation.checks import Finding, check_machine, reject_problems
@@ -21,22 +22,12 @@ from decube.installation.identity import describe_installation
 from decube.installation.layout import CONTAINERD_UNIT, JOB_USER, SERVER_USER, UNITS
 from decube.installation.runtime import runtime_steps
 from decube.installation.server_list import has_server_list, prepare_first_server, read_server_state
-from decube.installation.steps import (
-    Step,
-    directory_step,
-    link_step,
-    service_steps,
-    write_file,
-)
+from decube.installation.steps import Step, directory_step, link_step, service_steps, write_file
 from decube.installation.users import user_steps
 from decube.kit.errors import Unauthenticated
 from decube.kit.net.local_addresses import default_route_host, source_for_server
 from decube.kit.release import running_release
 from decube.model.joining import Server
-from decube.parts.orchestrator.agent.bootstrap import (
-    has_kubeconfig_server_address,
-    set_kubeconfig_server_address,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -13,6 +13,9 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from decube.agent.mounts import mount_points_below
+from decube.agent.node_name import NODE_NAME_FILE
+from decube.agent.reset import NodeResetPaths, reset_node
 from decube.containers.containerd_paths import (
     MACHINE_PATHS,
     OWN_PATHS,
@@ -27,9 +30,6 @@ from decube.installation.steps import Step, write_file
 from decube.installation.waiting import wait_until_working
 from decube.kit.errors import Conflict, DecubeError, Invalid, Unavailable
 from decube.kit.net.unix_sockets import OWNER_SOCKET
-from decube.parts.orchestrator.agent.mounts import mount_points_below
-from decube.parts.orchestrator.agent.node_name import NODE_NAME_FILE
-from decube.parts.orchestrator.agent.reset import NodeResetPaths, reset_node
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -7,6 +7,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from decube.agent.api_servers import ApiServerAddressTracker
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.client.tls import ClientTls
@@ -15,15 +16,14 @@ from decube.installation.configuration import resolve_settings
 from decube.installation.layout import CONTAINERD_UNIT, UNITS
 from decube.installation.local_server import LocalServer
 from decube.installation.server_list import has_member_data, read_server_state
-from decube.parts.jobs.executor.main import check_access
-from decube.parts.jobs.executor.options import ExecutorOptions
-from decube.parts.orchestrator.agent.api_servers import ApiServerAddressTracker
-from decube.parts.orchestrator.model.kinds import NODES
+from decube.jobs.executor.main import check_access
+from decube.jobs.executor.options import ExecutorOptions
+from decube.kube.kinds import NODES
 
 if TYPE_CHECKING:
     from decube.installation.configuration import ServerSettings
     from decube.installation.layout import Installation, Layout
-    from decube.parts.orchestrator.model.api import Node
+    from decube.kube.api import Node
 
 _TIMEOUT_S = 10.0
 

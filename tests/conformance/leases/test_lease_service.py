@@ -12,12 +12,12 @@ import pytest
 from tests.support.store.backends import take_events
 from tests.support.waiting import WAIT_S_MAX
 
+from decube.api.leases.names import name_key
+from decube.api.leases.service import LeaseDraft, Leases
+from decube.api.leases.types import TTL_S_DEFAULT, LeaseView
 from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists, Conflict, Invalid, NotFound
 from decube.model.lease_ttl import TTL_S_MAX, TTL_S_MIN
-from decube.parts.leases.names import name_key
-from decube.parts.leases.service import LeaseDraft, Leases
-from decube.parts.leases.types import TTL_S_DEFAULT, LeaseView
 from decube.store.types import Delete, KeyRange, LeaseId, Put, RangeRequest, Txn
 from decube.store.wrappers import DelegatingStore
 

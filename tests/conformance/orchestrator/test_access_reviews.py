@@ -9,7 +9,7 @@ from tests.support.orchestrator.api_servers import JsonResponse, OwnApi, RealApi
 from tests.support.store.backends import embedded
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kube.metadata import Object
 
 SELECTORS: list[Object] = [
     {},

@@ -12,7 +12,7 @@ from tests.support.orchestrator.comparison import ApiComparison
 from tests.support.store.backends import embedded
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model import kinds
+from decube.kube import kinds
 from decube.store.types import Revision
 
 if TYPE_CHECKING:

@@ -17,7 +17,7 @@ from tests.support.waiting import wait_until
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kube.metadata import Object
 
 ADMISSION = "/apis/admissionregistration.k8s.io/v1"
 CORE = "/api/v1/namespaces/default"

@@ -11,17 +11,17 @@ from tests.support.effort import tries
 from tests.support.orchestrator.api_servers import RealApiServer, Request
 from tests.support.orchestrator.cel_generator import FIELDS, CelGenerator
 
-from decube.parts.orchestrator.cel.kubernetes.environment import CALL_COST_MAX
-from decube.parts.orchestrator.cel.kubernetes.schema_types import CelSchemaNode
-from decube.parts.orchestrator.cel.kubernetes.schema_values import to_cel_value
-from decube.parts.orchestrator.registry.custom.rules.compiler import (
+from decube.kube.cel.kubernetes.environment import CALL_COST_MAX
+from decube.kube.cel.kubernetes.schema_types import CelSchemaNode
+from decube.kube.cel.kubernetes.schema_values import to_cel_value
+from decube.registry.custom.rules.compiler import (
     InvalidRuleExpression,
     RuleCompiler,
     compile_expression,
 )
-from decube.parts.orchestrator.registry.custom.rules.definitions import find_cel_rule_errors
-from decube.parts.orchestrator.registry.custom.rules.validator import CelRuleValidator
-from decube.parts.orchestrator.registry.custom.schema.structural import StructuralSchema
+from decube.registry.custom.rules.definitions import find_cel_rule_errors
+from decube.registry.custom.rules.validator import CelRuleValidator
+from decube.registry.custom.schema.structural import StructuralSchema
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -14,14 +14,14 @@ from tests.support.orchestrator.webhook_server import WebhookServer
 from tests.support.store.backends import embedded
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.registry.custom import compiled_schema
-from decube.parts.orchestrator.registry.webhooks import conversion
+from decube.registry.custom import compiled_schema
+from decube.registry.webhooks import conversion
 from decube.store.types import KeyRange, RangeRequest, Revision
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.custom_types import CustomResourceVersion
+    from decube.kube.custom_types import CustomResourceVersion
 
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 NEW = "/apis/example.com/v1/namespaces/default/boxes"

@@ -10,7 +10,7 @@ from tests.support.orchestrator.api_servers import JsonResponse, OwnApi, RealApi
 from tests.support.store.backends import embedded
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kube.metadata import Object
 
 PODS = "/api/v1/namespaces/default/pods"
 SPEC = {"nodeName": "any", "containers": [{"name": "a", "image": "a"}]}

@@ -18,16 +18,16 @@ from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import RandomIds
+from decube.kube.kinds import NAMESPACES
 from decube.model.cluster_networks import ClusterNetworks
-from decube.parts.orchestrator.model.kinds import NAMESPACES
-from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.service import Registry
+from decube.registry.options import WriteOptions
+from decube.registry.service import Registry
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kube.metadata import Object
 
 pytestmark = pytest.mark.slow
 V4, V6 = "10.96.0.0/16", "fd00:43::/112"

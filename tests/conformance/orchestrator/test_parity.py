@@ -28,7 +28,7 @@ from tests.support.waiting import wait_until
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kube.metadata import Object
 
 EXAMPLES = read_examples(
     *(f"examples/{name}.yaml" for name in ("common", "core", "groups", "extensions"))

@@ -8,22 +8,15 @@ from typing import TYPE_CHECKING, Any
 from tests.support.orchestrator.api_servers import Request
 from tests.support.orchestrator.examples import WIDGETS, read_documents, read_examples
 
-from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
-from decube.parts.orchestrator.model.schema.decoder import (
-    UnknownFieldCollector,
-    normalize_json_as_go_struct,
-)
-from decube.parts.orchestrator.model.schema.protobuf import (
-    MEDIA_TYPE,
-    object_to_protobuf,
-    protobuf_to_json,
-)
-from decube.parts.orchestrator.model.schema.types import go_struct_name_of_kind
+from decube.kube.kinds import CUSTOM_RESOURCE_DEFINITIONS
+from decube.kube.schema.decoder import UnknownFieldCollector, normalize_json_as_go_struct
+from decube.kube.schema.protobuf import MEDIA_TYPE, object_to_protobuf, protobuf_to_json
+from decube.kube.schema.types import go_struct_name_of_kind
 
 if TYPE_CHECKING:
     from tests.support.orchestrator.api_servers import RealApiServer
 
-    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.kube.kinds import ResourceKind
 
 NAMESPACE = "protobuf"
 EXAMPLES = read_examples(

@@ -10,7 +10,7 @@ from tests.support.orchestrator.scenarios import MERGE
 from tests.support.store.backends import embedded
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kube.metadata import Object
 
 SERVICES = "/api/v1/namespaces/default/services"
 HTTP = {"name": "http", "port": 80, "nodePort": 30011}

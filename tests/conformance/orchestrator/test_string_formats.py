@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from tests.support.orchestrator.api_servers import Request
 
-from decube.parts.orchestrator.validation.string_formats import FORMAT_CHECKS
+from decube.kube.validation.string_formats import FORMAT_CHECKS
 
 if TYPE_CHECKING:
     from tests.support.orchestrator.api_servers import RealApiServer

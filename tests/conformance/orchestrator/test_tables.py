@@ -12,7 +12,7 @@ from tests.support.orchestrator.scenarios import MERGE
 from tests.support.store.backends import embedded
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kube.metadata import Object
 
 CORE = "/api/v1/namespaces/default"
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"

@@ -13,7 +13,7 @@ from tests.support.store.backends import embedded
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kube.metadata import Object
 
 DEFAULT = "/api/v1/namespaces/default"
 APPLY = "application/apply-patch+yaml"

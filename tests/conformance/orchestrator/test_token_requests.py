@@ -9,7 +9,7 @@ from tests.support.orchestrator.comparison import ApiComparison
 from tests.support.store.backends import embedded
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kube.metadata import Object
 
 CORE = "/api/v1/namespaces/default"
 SECRET = {"kind": "Secret", "name": "bound"}

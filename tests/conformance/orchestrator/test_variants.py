@@ -22,9 +22,9 @@ from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
-from decube.parts.orchestrator.model.kinds import built_in_kind
-from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.service import Registry
+from decube.kube.kinds import built_in_kind
+from decube.registry.options import WriteOptions
+from decube.registry.service import Registry
 
 if TYPE_CHECKING:
     from tests.support.orchestrator.kubernetes_api import Outcome

@@ -6,16 +6,12 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from decube.apiserver.history import replay
+from decube.apiserver.history.entries import TimelineFilter
+from decube.apiserver.history.revision_times import RevisionTimeEstimator
+from decube.apiserver.history.timeline import HistoryObjectSelector, TimelineQuery, read_timeline
 from decube.kit.clock import ManualClock
-from decube.parts.orchestrator.history import replay
-from decube.parts.orchestrator.history.entries import TimelineFilter
-from decube.parts.orchestrator.history.revision_times import RevisionTimeEstimator
-from decube.parts.orchestrator.history.timeline import (
-    HistoryObjectSelector,
-    TimelineQuery,
-    read_timeline,
-)
-from decube.parts.orchestrator.model.kinds import DEPLOYMENTS, SECRETS
+from decube.kube.kinds import DEPLOYMENTS, SECRETS
 from decube.store.types import Delete, KeyRange, Put, Txn
 
 if TYPE_CHECKING:

@@ -177,7 +177,7 @@ def test_the_table_has_every_route() -> None:
         "tools/permission_tables.py lists all parts"
     )
 
-    api = "".join(f.read_text() for f in SOURCE.glob("parts/orchestrator/apiserver/*.py"))
+    api = "".join(f.read_text() for f in SOURCE.glob("apiserver/*.py"))
     own = [entry.operation for entry in entries_of("path") if " /decube/" in entry.operation]
     for method, name in re.findall(r'== \("([A-Z]+)", "([a-z-]+)"\)', api):
         assert any(line.startswith(method) and f"/{name}" in line for line in own), name

@@ -11,7 +11,7 @@ from tests.support.nodes.agent import Agent, Cluster
 from tests.support.nodes.containerd import IMAGE, Containerd
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.conditions import is_condition_true
+from decube.kube.conditions import is_condition_true
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

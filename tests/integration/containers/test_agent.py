@@ -17,9 +17,9 @@ from tests.support.orchestrator.stateful_set import keep_data_of_two_pods
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 
+from decube.agent.runtime.dns import host_dns_config
 from decube.containers.client import ContainerRuntime
-from decube.parts.orchestrator.agent.runtime.dns import host_dns_config
-from decube.parts.orchestrator.model.kinds import ENDPOINTS, EVENTS, NODES, PERSISTENT_VOLUMES, PODS
+from decube.kube.kinds import ENDPOINTS, EVENTS, NODES, PERSISTENT_VOLUMES, PODS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

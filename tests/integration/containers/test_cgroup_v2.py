@@ -25,8 +25,8 @@ from tests.support.waiting import wait_until
 from tools.servers import DECUBE
 
 from decube.containers.containerd_config import ContainerdVersion, render_config
-from decube.parts.orchestrator.model.kinds import NODES, PODS
-from decube.parts.orchestrator.model.quantities import parse_quantity
+from decube.kube.kinds import NODES, PODS
+from decube.kube.quantities import parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

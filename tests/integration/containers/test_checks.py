@@ -9,7 +9,7 @@ import pytest
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 from tools.ports import free_port
 
-from decube.parts.orchestrator.agent.runtime.handlers import ProbeOrHookTarget, run_probe_or_hook
+from decube.agent.runtime.handlers import ProbeOrHookTarget, run_probe_or_hook
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

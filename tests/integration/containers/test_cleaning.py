@@ -9,10 +9,10 @@ from unittest.mock import Mock
 from tests.support.nodes.containerd import IMAGE
 from tests.support.nodes.images import Image
 
+from decube.agent.garbage_collection import ImageAndLogGarbageCollector
+from decube.agent.runtime.cri_config import NodeConfig
 from decube.containers.client import ContainerRuntime
 from decube.kit.clock import ManualClock
-from decube.parts.orchestrator.agent.garbage_collection import ImageAndLogGarbageCollector
-from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
 
 if TYPE_CHECKING:
     from pathlib import Path

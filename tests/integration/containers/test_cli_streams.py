@@ -27,7 +27,7 @@ from tests.support.waiting import wait_until
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.client.kubernetes.pod_streams import CommandStreams, execute_command, read_log
-from decube.parts.orchestrator.model.kinds import PODS
+from decube.kube.kinds import PODS
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator

@@ -11,7 +11,7 @@ from tests.support.nodes.machines import cluster_of_machines
 from tests.support.waiting import wait_until
 from tools.servers import DECUBE
 
-from decube.parts.orchestrator.model.kinds import SERVICES
+from decube.kube.kinds import SERVICES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

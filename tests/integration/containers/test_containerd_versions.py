@@ -13,7 +13,7 @@ from tests.support.tools import require
 from tests.support.waiting import wait_until
 
 from decube.containers.containerd_config import ContainerdVersion, parse_version
-from decube.parts.orchestrator.model.kinds import NODES
+from decube.kube.kinds import NODES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

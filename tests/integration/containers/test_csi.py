@@ -13,7 +13,7 @@ from tests.support.nodes.csi_pods import daemon_set
 from tests.support.orchestrator.stateful_set import keep_data_of_two_pods
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.kinds import CSI_NODES, NODES, PODS, VOLUME_ATTACHMENTS
+from decube.kube.kinds import CSI_NODES, NODES, PODS, VOLUME_ATTACHMENTS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -6,7 +6,7 @@ import grpc
 import pytest
 from grpc_health.v1.health_pb2 import HealthCheckResponse
 
-from decube.parts.orchestrator.agent.runtime.handlers import ProbeOrHookTarget, run_probe_or_hook
+from decube.agent.runtime.handlers import ProbeOrHookTarget, run_probe_or_hook
 
 SERVING = HealthCheckResponse(status=HealthCheckResponse.SERVING).SerializeToString()
 

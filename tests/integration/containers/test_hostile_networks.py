@@ -18,9 +18,9 @@ from tests.support.old_release import extract_old_program
 from tests.support.waiting import wait_until
 from tools.servers import DECUBE
 
-from decube.parts.orchestrator.agent.network.firewall.controller import read_host_firewall_state
-from decube.parts.orchestrator.agent.network.firewall.ports import Port, find_blocked_ports
-from decube.parts.orchestrator.model.kinds import NODES, SERVICES
+from decube.agent.network.firewall.controller import read_host_firewall_state
+from decube.agent.network.firewall.ports import Port, find_blocked_ports
+from decube.kube.kinds import NODES, SERVICES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

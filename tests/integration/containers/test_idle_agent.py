@@ -13,7 +13,7 @@ from tests.support.nodes.agent import Cluster, is_ready
 from tests.support.nodes.containerd import IMAGE
 from tests.support.nodes.machines import cluster_of_machines
 
-from decube.parts.orchestrator.model.kinds import PODS
+from decube.kube.kinds import PODS
 
 pytestmark = [pytest.mark.slow, pytest.mark.cold_start, pytest.mark.timeout(900)]
 

@@ -12,7 +12,7 @@ from tests.support.nodes.images import Image
 from tests.support.nodes.private_registry import private_registry
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.kinds import NODES
+from decube.kube.kinds import NODES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -14,7 +14,7 @@ from tests.support.nodes.machines import cluster_of_machines, create, deployment
 from tests.support.nodes.traefik import TRAEFIK_IMAGE, write_traefik_archive
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.kinds import built_in_kind
+from decube.kube.kinds import built_in_kind
 
 if TYPE_CHECKING:
     from pathlib import Path

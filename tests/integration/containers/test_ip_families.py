@@ -15,7 +15,7 @@ from tools.servers import DECUBE
 
 from decube.kit.net.addresses import Address
 from decube.kit.net.ip_families import IPV4, IPV6, ip_family_of
-from decube.parts.orchestrator.model.kinds import NODES, SERVICES
+from decube.kube.kinds import NODES, SERVICES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -14,11 +14,7 @@ from tests.support.nodes.containerd import IMAGE
 from tests.support.waiting import wait_until
 from tools.servers import DECUBE
 
-from decube.parts.orchestrator.model.kinds import (
-    NODES,
-    PERSISTENT_VOLUME_CLAIMS,
-    PERSISTENT_VOLUMES,
-)
+from decube.kube.kinds import NODES, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

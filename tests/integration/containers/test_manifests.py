@@ -18,8 +18,8 @@ from tests.support.nodes.images import Image
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.agent.mounts import mount_points_below
-from decube.parts.orchestrator.model.kinds import PODS
+from decube.agent.mounts import mount_points_below
+from decube.kube.kinds import PODS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -11,28 +11,19 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.tools import require
 
-from decube.kit.errors import Unavailable
-from decube.parts.orchestrator.agent.mounts import (
+from decube.agent.mounts import (
     make_mount_shared,
     mount_points_below,
     mount_tmpfs,
     unmount,
     unmount_all_below,
 )
-from decube.parts.orchestrator.agent.references import PodConfigError
-from decube.parts.orchestrator.agent.volumes.devices import (
-    MountableBlockDevice,
-    format_if_blank_and_mount,
-)
-from decube.parts.orchestrator.agent.volumes.local import LocalVolumeDirectoryStore
-from decube.parts.orchestrator.agent.volumes.pod_directories import (
-    PodDirectoryStore,
-    remove_pod_directory,
-)
-from decube.parts.orchestrator.agent.volumes.sub_paths import (
-    bind_sub_path,
-    open_or_create_without_symlinks,
-)
+from decube.agent.references import PodConfigError
+from decube.agent.volumes.devices import MountableBlockDevice, format_if_blank_and_mount
+from decube.agent.volumes.local import LocalVolumeDirectoryStore
+from decube.agent.volumes.pod_directories import PodDirectoryStore, remove_pod_directory
+from decube.agent.volumes.sub_paths import bind_sub_path, open_or_create_without_symlinks
+from decube.kit.errors import Unavailable
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

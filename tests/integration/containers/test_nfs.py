@@ -25,10 +25,10 @@ rpc.mountd -N 3; rpc.nfsd -N 3 --grace-time 10 --lease-time 10 1
 CLIENT = """
 from pathlib import Path
 from decube.kit.errors import DecubeError
-from decube.parts.orchestrator.agent.mounts import mount_points_below
-from decube.parts.orchestrator.agent.volumes.nfs import ensure_nfs_mounted, nfs_export
-from decube.parts.orchestrator.agent.volumes.pod_directories import remove_pod_directory
-from decube.parts.orchestrator.agent.volumes.sub_paths import bind_sub_path
+from decube.agent.mounts import mount_points_below
+from decube.agent.volumes.nfs import ensure_nfs_mounted, nfs_export
+from decube.agent.volumes.pod_directories import remove_pod_directory
+from decube.agent.volumes.sub_paths import bind_sub_path
 
 pod, source = Path("/run/pod"), {"server": "127.0.0.1", "path": "/data"}
 for _ in range(2):

@@ -23,8 +23,8 @@ from tests.support.waiting import wait_until
 from tools.servers import DECUBE
 
 from decube.kit.process.directory_lock import lock_directory
+from decube.kube.kinds import ENDPOINT_SLICES, NODES, SERVICES
 from decube.model.cluster_networks import DEFAULT_NETWORKS
-from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, SERVICES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -15,8 +15,8 @@ from tests.support.nodes.machines import cluster_of_machines, create, deployment
 from tests.support.waiting import wait_until
 from tools.servers import DECUBE
 
-from decube.parts.orchestrator.agent.node_services.handover import stop_standby_dns_and_api_proxy
-from decube.parts.orchestrator.model.kinds import NODES
+from decube.agent.node_services.handover import stop_standby_dns_and_api_proxy
+from decube.kube.kinds import NODES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -11,8 +11,8 @@ from tests.support.nodes.agent import Agent, Cluster
 from tests.support.nodes.containerd import IMAGE
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.conditions import find_condition, is_condition_true
-from decube.parts.orchestrator.model.kinds import NODES, PODS
+from decube.kube.conditions import find_condition, is_condition_true
+from decube.kube.kinds import NODES, PODS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

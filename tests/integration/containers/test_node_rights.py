@@ -18,6 +18,9 @@ from tests.support.nodes.agent import Agent, Cluster
 from tests.support.nodes.monitoring import client_of, grant_to_account, write_service_account_ca
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
+from decube.agent.bootstrap import renew_node_client_certificate
+from decube.agent.certificate_rotation import ClientCertificateManager
+from decube.apiserver.identity.files import derive_cluster_ca
 from decube.client.kubernetes.kubeconfig import (
     load_client_config,
     read_client_certificate,
@@ -27,9 +30,6 @@ from decube.client.kubernetes.kubeconfig_file import kubeconfig
 from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.crypto.ca import LeafRequest, Validity, issue_certificate
 from decube.kit.crypto.trust import client_context
-from decube.parts.orchestrator.agent.bootstrap import renew_node_client_certificate
-from decube.parts.orchestrator.agent.certificate_rotation import ClientCertificateManager
-from decube.parts.orchestrator.identity.files import derive_cluster_ca
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

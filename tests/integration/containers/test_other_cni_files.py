@@ -10,8 +10,8 @@ from tests.support.nodes.agent import cluster_of_one
 from tests.support.nodes.podman import PODMAN_FILE, podman_network
 from tools.servers import DECUBE
 
-from decube.parts.orchestrator.model.conditions import find_condition
-from decube.parts.orchestrator.model.kinds import NODES
+from decube.kube.conditions import find_condition
+from decube.kube.kinds import NODES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -12,7 +12,7 @@ from tests.support.nodes.agent import Cluster
 from tests.support.nodes.containerd import IMAGE, Containerd
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.resource_lists import parse_resources
+from decube.kube.resource_lists import parse_resources
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

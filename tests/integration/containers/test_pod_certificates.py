@@ -13,13 +13,13 @@ from tests.support.nodes.containerd import IMAGE
 from tests.support.orchestrator.pod_signer import decided_status, issued_status
 from tests.support.waiting import wait_until
 
+from decube.agent.events import NodeEventRecorder
+from decube.agent.volumes.pod_certificates import PodCertificateManager
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.tasks import cancel_and_wait
-from decube.parts.orchestrator.agent.events import NodeEventRecorder
-from decube.parts.orchestrator.agent.volumes.pod_certificates import PodCertificateManager
-from decube.parts.orchestrator.model.kinds import POD_CERTIFICATE_REQUESTS
+from decube.kube.kinds import POD_CERTIFICATE_REQUESTS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

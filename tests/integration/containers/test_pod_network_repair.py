@@ -11,7 +11,7 @@ from tests.support.nodes.agent import is_ready
 from tests.support.nodes.machines import cluster_of_machines
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.kinds import NODES
+from decube.kube.kinds import NODES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

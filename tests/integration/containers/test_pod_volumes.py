@@ -11,11 +11,7 @@ from tests.support.nodes.containerd import IMAGE, Containerd, release_program_di
 from tests.support.nodes.images import Image
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.agent.mounts import (
-    mount_points_below,
-    mount_tmpfs,
-    unmount_all_below,
-)
+from decube.agent.mounts import mount_points_below, mount_tmpfs, unmount_all_below
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

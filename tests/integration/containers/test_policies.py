@@ -11,7 +11,7 @@ from tests.support.nodes.agent import Cluster, cluster_of_one
 from tests.support.nodes.containerd import IMAGE
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.kinds import NETWORK_POLICIES, PODS
+from decube.kube.kinds import NETWORK_POLICIES, PODS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -14,7 +14,7 @@ from tests.support.nodes.machines import cluster_of_machines, create, deployment
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.kinds import NODES, SERVICES
+from decube.kube.kinds import NODES, SERVICES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

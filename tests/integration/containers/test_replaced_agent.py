@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from tests.support.nodes.agent import cluster_of_one
 from tests.support.package_copy import PackageCopy
 
-from decube.parts.orchestrator.model.conditions import is_condition_true
-from decube.parts.orchestrator.model.kinds import NODES
+from decube.kube.conditions import is_condition_true
+from decube.kube.kinds import NODES
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -14,8 +14,8 @@ from tests.support.nodes.containerd import IMAGE
 from tests.support.nodes.machines import cluster_of_machines
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.conditions import find_condition
-from decube.parts.orchestrator.model.kinds import NODES
+from decube.kube.conditions import find_condition
+from decube.kube.kinds import NODES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -10,8 +10,8 @@ from tests.support.nodes.agent import Cluster, cluster_of_one
 from tests.support.nodes.containerd import IMAGE, memory_limits_mib, pod_cgroups
 
 from decube.containers.cgroups import is_cgroup_v2
-from decube.parts.orchestrator.model.conditions import find_condition
-from decube.parts.orchestrator.model.kinds import NODES, PODS
+from decube.kube.conditions import find_condition
+from decube.kube.kinds import NODES, PODS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 
 from tests.support.nodes.containerd import IMAGE
 
+from decube.agent.resource_metrics import sample_container_usage
+from decube.agent.runtime.cri_config import POD_NAME_LABEL, POD_UID_LABEL
 from decube.containers.cgroups import PodCgroup
 from decube.containers.client import ContainerRuntime
 from decube.containers.types import ContainerConfig, SandboxConfig
 from decube.kit.clock import ManualClock
 from decube.kit.ids import RandomIds
-from decube.parts.orchestrator.agent.resource_metrics import sample_container_usage
-from decube.parts.orchestrator.agent.runtime.cri_config import POD_NAME_LABEL, POD_UID_LABEL
 
 if TYPE_CHECKING:
     from pathlib import Path

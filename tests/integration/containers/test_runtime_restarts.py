@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from tests.support.nodes.agent import cluster_of_one, is_ready
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.kinds import NODES
+from decube.kube.kinds import NODES
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -10,7 +10,7 @@ from tests.support.nodes.agent import Agent, Cluster
 from tests.support.nodes.containerd import IMAGE, Containerd
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.kinds import PODS
+from decube.kube.kinds import PODS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

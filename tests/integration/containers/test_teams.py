@@ -13,7 +13,7 @@ from tests.support.waiting import wait_until
 
 from decube.containers.cgroup_stats import CgroupReader
 from decube.containers.cgroups import PodCgroup
-from decube.parts.orchestrator.model import kinds
+from decube.kube import kinds
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -16,7 +16,7 @@ from tests.support.nodes.containerd import private_containerd
 from tests.support.old_release import extract_old_program
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.kinds import NODES
+from decube.kube.kinds import NODES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -14,7 +14,7 @@ from tests.support.nodes.containerd import IMAGE, private_containerd
 from tests.support.old_release import COMMIT, extract_old_program
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.kinds import NODES, PERSISTENT_VOLUME_CLAIMS
+from decube.kube.kinds import NODES, PERSISTENT_VOLUME_CLAIMS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

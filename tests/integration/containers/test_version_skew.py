@@ -19,7 +19,7 @@ from tests.support.old_release import COMMIT, extract_old_program
 from tests.support.orchestrator.stateful_set import keep_data_of_two_pods
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.kinds import SERVICES
+from decube.kube.kinds import SERVICES
 
 if TYPE_CHECKING:
     from collections.abc import Callable

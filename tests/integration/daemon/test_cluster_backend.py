@@ -24,7 +24,7 @@ from tests.support.replication.three_machines import (
 from tests.support.waiting import wait_until
 from tools.servers import DECUBE, NodeProcess
 
-from decube.parts.etcd_clusters.process.catchup_entries import LARGE_DATABASE_BYTES
+from decube.etcd_clusters.process.catchup_entries import LARGE_DATABASE_BYTES
 
 PODS = "/api/v1/pods"
 

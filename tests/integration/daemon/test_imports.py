@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from tests.support.node import NodeProcess
 
 UNNEEDED = {
-    "decube.migration",
+    "decube.store.migration",
     "decube.pb",
     "decube.serving.grpc.router",
     "google.protobuf.descriptor_pool",

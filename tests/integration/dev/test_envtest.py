@@ -169,5 +169,5 @@ def test_the_api_server_does_not_import_what_it_does_not_need() -> None:
     """Imports are most of the start, which must take a third of kube-apiserver's."""
     program = "import sys, decube.daemon.envtest.api_server; print(*sys.modules)"
     modules = set(subprocess.check_output([sys.executable, "-c", program], text=True).split())
-    controllers = "decube.parts.orchestrator.controllers.manager"
+    controllers = "decube.controllers.manager"
     assert not modules & {"grpc", "litestar", "numpy", "yaml", controllers}

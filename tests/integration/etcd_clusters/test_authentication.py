@@ -9,11 +9,11 @@ import pytest
 from tests.support.node import EtcdProcess
 from tests.support.peers import ETCD_VERSIONS
 
+from decube.etcd_clusters.etcd_api.client import EtcdGatewayClient, EtcdUser
+from decube.etcd_clusters.etcd_api.gateway import Gateway
+from decube.etcd_clusters.etcd_api.messages import EtcdResponse
+from decube.etcd_clusters.etcd_api.shared_keys import SharedKeys
 from decube.kit.errors import Unauthenticated
-from decube.parts.etcd_clusters.etcd_api.client import EtcdGatewayClient, EtcdUser
-from decube.parts.etcd_clusters.etcd_api.gateway import Gateway
-from decube.parts.etcd_clusters.etcd_api.messages import EtcdResponse
-from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -16,20 +16,20 @@ from tests.support.waiting import wait_until_asleep
 
 from decube.archives.index import ManifestIndex
 from decube.archives.location.directory import DirectoryLocation
+from decube.etcd_clusters.backups.manifest import BACKUP_FORMAT
+from decube.etcd_clusters.backups.restore_tool import RestoreTool
+from decube.etcd_clusters.backups.schedule import BackupSchedule
+from decube.etcd_clusters.backups.service import BackupOptions, BackupService, BackupStore
+from decube.etcd_clusters.backups.settings import BackupSettings
+from decube.etcd_clusters.etcd_api.client import EtcdGatewayClient
+from decube.etcd_clusters.etcd_api.gateway import Gateway
+from decube.etcd_clusters.etcd_api.shared_keys import SharedKeys
+from decube.etcd_clusters.machine.binaries import EtcdBinaries
+from decube.etcd_clusters.machine.context import ManagerContext
+from decube.etcd_clusters.process.binary import Version
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Damaged, Denied, Exhausted
 from decube.kit.tasks import cancel_and_wait
-from decube.parts.etcd_clusters.backups.manifest import BACKUP_FORMAT
-from decube.parts.etcd_clusters.backups.restore_tool import RestoreTool
-from decube.parts.etcd_clusters.backups.schedule import BackupSchedule
-from decube.parts.etcd_clusters.backups.service import BackupOptions, BackupService, BackupStore
-from decube.parts.etcd_clusters.backups.settings import BackupSettings
-from decube.parts.etcd_clusters.etcd_api.client import EtcdGatewayClient
-from decube.parts.etcd_clusters.etcd_api.gateway import Gateway
-from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys
-from decube.parts.etcd_clusters.machine.binaries import EtcdBinaries
-from decube.parts.etcd_clusters.machine.context import ManagerContext
-from decube.parts.etcd_clusters.process.binary import Version
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Sequence

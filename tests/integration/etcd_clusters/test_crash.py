@@ -13,17 +13,17 @@ from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.archives.index import ManifestIndex
 from decube.archives.location.directory import DirectoryLocation
-from decube.kit.clock import ManualClock
-from decube.parts.etcd_clusters.backups.locations import FOLDER
-from decube.parts.etcd_clusters.backups.manifest import BACKUP_FORMAT
-from decube.parts.etcd_clusters.backups.service import (
+from decube.etcd_clusters.backups.locations import FOLDER
+from decube.etcd_clusters.backups.manifest import BACKUP_FORMAT
+from decube.etcd_clusters.backups.service import (
     ABANDONED_LOCALLY_AFTER_S,
     BackupOptions,
     BackupService,
     BackupStore,
 )
-from decube.parts.etcd_clusters.process.binary import EtcdBinary, Version
-from decube.parts.etcd_clusters.process.etcd_process import EtcdProcess
+from decube.etcd_clusters.process.binary import EtcdBinary, Version
+from decube.etcd_clusters.process.etcd_process import EtcdProcess
+from decube.kit.clock import ManualClock
 
 DATABASE = database()
 CREATE_FOREVER = """

@@ -12,9 +12,9 @@ import pytest
 from tests.support.etcd_clusters.managed_cluster import ManagedCluster, managed_cluster
 from tests.support.waiting import wait_until
 
+from decube.etcd_clusters.configuration.file import read_cluster_file
+from decube.etcd_clusters.configuration.translation import translate
 from decube.kit.errors import Invalid
-from decube.parts.etcd_clusters.configuration.file import read_cluster_file
-from decube.parts.etcd_clusters.configuration.translation import translate
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

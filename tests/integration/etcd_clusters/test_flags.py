@@ -12,9 +12,9 @@ from tests.support.peers import ETCD_VERSIONS, etcd_of
 from tests.support.waiting import wait_until
 from tools.ports import free_port
 
-from decube.parts.etcd_clusters.process.binary import Version, find_binary
-from decube.parts.etcd_clusters.process.flags import command_line
-from decube.parts.etcd_clusters.process.options import InitialCluster, MemberOptions, Tuning
+from decube.etcd_clusters.process.binary import Version, find_binary
+from decube.etcd_clusters.process.flags import command_line
+from decube.etcd_clusters.process.options import InitialCluster, MemberOptions, Tuning
 
 if TYPE_CHECKING:
     from pathlib import Path

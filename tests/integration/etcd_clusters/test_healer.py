@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Any, cast
 
 from tests.support.waiting import wait_until_asleep
 
+from decube.etcd_clusters.etcd_api.client import EtcdGatewayClient
+from decube.etcd_clusters.etcd_api.gateway import Gateway
+from decube.etcd_clusters.etcd_api.shared_keys import LOCK, SharedKeys
+from decube.etcd_clusters.machine.context import ManagerContext
+from decube.etcd_clusters.machine.history import EventHistory
+from decube.etcd_clusters.maintenance.healer import Healer
 from decube.kit.clock import ManualClock
 from decube.kit.tasks import cancel_and_wait
-from decube.parts.etcd_clusters.etcd_api.client import EtcdGatewayClient
-from decube.parts.etcd_clusters.etcd_api.gateway import Gateway
-from decube.parts.etcd_clusters.etcd_api.shared_keys import LOCK, SharedKeys
-from decube.parts.etcd_clusters.machine.context import ManagerContext
-from decube.parts.etcd_clusters.machine.history import EventHistory
-from decube.parts.etcd_clusters.maintenance.healer import Healer
 
 if TYPE_CHECKING:
     from collections.abc import Callable

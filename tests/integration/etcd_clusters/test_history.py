@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.parts.etcd_clusters.etcd_api.client import EtcdGatewayClient
-from decube.parts.etcd_clusters.etcd_api.gateway import Gateway
-from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys
-from decube.parts.etcd_clusters.machine import history
+from decube.etcd_clusters.etcd_api.client import EtcdGatewayClient
+from decube.etcd_clusters.etcd_api.gateway import Gateway
+from decube.etcd_clusters.etcd_api.shared_keys import SharedKeys
+from decube.etcd_clusters.machine import history
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -17,17 +17,17 @@ from tests.support.peers import ETCD_VERSIONS, PATIENT_ETCDCTL, etcd_of, peer, r
 from tests.support.store.snapshots import stream
 from tests.support.waiting import WAIT_S_MAX
 
+from decube.etcd_clusters.backups.restore_tool import RestoreTool
+from decube.etcd_clusters.process.binary import Version
 from decube.kit.errors import AlreadyExists, Damaged, Invalid, NotFound
-from decube.parts.etcd_clusters.backups.restore_tool import RestoreTool
-from decube.parts.etcd_clusters.process.binary import Version
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tests.support.node import ServerProcess
 
-    from decube.parts.etcd_clusters.backups.manifest import Backup
-    from decube.parts.etcd_clusters.backups.service import BackupService
+    from decube.etcd_clusters.backups.manifest import Backup
+    from decube.etcd_clusters.backups.service import BackupService
 
     Start = Callable[..., EtcdProcess]
 

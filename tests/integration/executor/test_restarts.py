@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from tests.support.jobs.executor_process import ExecutorProcess, is_alive, pid_in
 from tests.support.waiting import wait_until
 
-from decube.parts.jobs.protocol import AttemptId
+from decube.jobs.protocol import AttemptId
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -12,6 +12,7 @@ from tests.support.cli import InnerCli
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import wait_until
 
+from decube.agent.bootstrap import join_cluster
 from decube.client.join import request_join
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
@@ -24,7 +25,6 @@ from decube.installation.server_list import (
 from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists, Conflict, Denied, Invalid
 from decube.model.joining import JoinRequest, JoinResponse, Role
-from decube.parts.orchestrator.agent.bootstrap import join_cluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

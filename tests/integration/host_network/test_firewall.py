@@ -15,20 +15,16 @@ from tests.support.network.switch import Switch
 from tests.support.nodes.network_node import DUAL_STACK, NetworkNode, exchange_datagrams
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.agent.network.firewall import iptables
-from decube.parts.orchestrator.agent.network.firewall.controller import (
+from decube.agent.network.firewall import iptables
+from decube.agent.network.firewall.controller import (
     find_chains_blocking_pods,
     format_firewall_fix_hint,
     read_host_firewall_state,
     remove_firewall_rules,
     sync_pod_traffic_firewall_rules,
 )
-from decube.parts.orchestrator.agent.network.firewall.ports import (
-    BlockedPorts,
-    Port,
-    find_blocked_ports,
-)
-from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
+from decube.agent.network.firewall.ports import BlockedPorts, Port, find_blocked_ports
+from decube.agent.network.firewall.traffic import AllowedPodTraffic
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

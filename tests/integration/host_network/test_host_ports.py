@@ -15,17 +15,14 @@ from tests.integration.host_network.test_reconciler import until
 from tests.support.network.loopback_only import LoopbackOnly
 from tests.support.network.shell import shell
 
+from decube.agent.network import pod_network
+from decube.agent.network.cni_config import CniPaths
+from decube.agent.network.host_ports import HostPortController
+from decube.agent.network.reconciler import HostNetworkReconciler, reconcile_host_network_once
+from decube.agent.node_state.problems import NodeProblemTracker
+from decube.agent.runtime.cri_config import POD_UID_LABEL
 from decube.kit.clock import SystemClock
 from decube.kit.tasks import cancel_and_wait
-from decube.parts.orchestrator.agent.network import pod_network
-from decube.parts.orchestrator.agent.network.cni_config import CniPaths
-from decube.parts.orchestrator.agent.network.host_ports import HostPortController
-from decube.parts.orchestrator.agent.network.reconciler import (
-    HostNetworkReconciler,
-    reconcile_host_network_once,
-)
-from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
-from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -11,9 +11,9 @@ from tests.support.network.switch import Switch
 from tests.support.nodes.network_node import DUAL_STACK, IPV6_ONLY, NetworkNode, exchange_datagrams
 from tests.support.waiting import wait_until
 
+from decube.agent.network.cni_config import build_cni_config
+from decube.agent.network.paths.plan import VXLAN_LINK
 from decube.model.cluster_networks import DEFAULT_NETWORKS
-from decube.parts.orchestrator.agent.network.cni_config import build_cni_config
-from decube.parts.orchestrator.agent.network.paths.plan import VXLAN_LINK
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -11,18 +11,18 @@ import pytest
 from tests.support.network.loopback_only import LoopbackOnly
 from tests.support.network.shell import shell
 
-from decube.model.cluster_networks import ClusterNetworks
-from decube.parts.orchestrator.agent.network.cleanup import remove_pod_network_from_host
-from decube.parts.orchestrator.agent.network.cni_config import CniPaths, read_configured_pod_cidrs
-from decube.parts.orchestrator.agent.network.masquerade import load_masquerade_rules
-from decube.parts.orchestrator.agent.network.pod_cidrs import PodCidrTracker
-from decube.parts.orchestrator.agent.network.pod_network import (
+from decube.agent.network.cleanup import remove_pod_network_from_host
+from decube.agent.network.cni_config import CniPaths, read_configured_pod_cidrs
+from decube.agent.network.masquerade import load_masquerade_rules
+from decube.agent.network.pod_cidrs import PodCidrTracker
+from decube.agent.network.pod_network import (
     PodNetworkConfig,
     plan_api_and_dns_ips_on_loopback,
     plan_pod_bridge,
 )
-from decube.parts.orchestrator.agent.network.reconciler import reconcile_host_network_once
-from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
+from decube.agent.network.reconciler import reconcile_host_network_once
+from decube.agent.node_state.problems import NodeProblemTracker
+from decube.model.cluster_networks import ClusterNetworks
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

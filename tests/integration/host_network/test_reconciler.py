@@ -11,9 +11,7 @@ from msgspec.structs import replace
 from tests.support.network.loopback_only import LoopbackOnly
 from tests.support.network.shell import shell
 
-from decube.kit.clock import SystemClock
-from decube.kit.tasks import cancel_and_wait
-from decube.parts.orchestrator.agent.network.desired import (
+from decube.agent.network.desired import (
     Address,
     DesiredNetwork,
     FdbEntry,
@@ -23,21 +21,19 @@ from decube.parts.orchestrator.agent.network.desired import (
     Sysctl,
     VxlanConfig,
 )
-from decube.parts.orchestrator.agent.network.reconciler import (
+from decube.agent.network.reconciler import (
     DesiredNetworkProvider,
     HostNetworkReconciler,
     reconcile_host_network_once,
 )
-from decube.parts.orchestrator.node_state.problems import (
-    NETWORK_DEGRADED,
-    NodeProblemTracker,
-    NodeProblemType,
-)
-from decube.parts.orchestrator.service_proxy.nft import commit_transaction
-from decube.parts.orchestrator.service_proxy.nftables_monitor import (
+from decube.agent.node_state.problems import NETWORK_DEGRADED, NodeProblemTracker, NodeProblemType
+from decube.agent.service_proxy.nft import commit_transaction
+from decube.agent.service_proxy.nftables_monitor import (
     suppress_nftables_monitor,
     watch_nftables_tables,
 )
+from decube.kit.clock import SystemClock
+from decube.kit.tasks import cancel_and_wait
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterator

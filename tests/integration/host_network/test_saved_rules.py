@@ -11,11 +11,11 @@ from tests.integration.host_network.test_reconciler import until
 from tests.support.network.loopback_only import LoopbackOnly
 from tests.support.network.shell import shell
 
+from decube.agent.node_state.problems import NodeProblemTracker
+from decube.agent.service_proxy.saved_rules import NftablesRulesFile
 from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.process.boot import read_boot_id
 from decube.kit.tasks import cancel_and_wait
-from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
-from decube.parts.orchestrator.service_proxy.saved_rules import NftablesRulesFile
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -10,10 +10,10 @@ import pytest
 from tests.support.network.shell import shell
 from tests.support.network.switch import Switch
 
-from decube.parts.orchestrator.migrations.tunnel_port import find_closed_tunnel_ports
+from decube.orchestrator.migrations.tunnel_port import find_closed_tunnel_ports
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.api import Node
+    from decube.kube.api import Node
 
 pytestmark = pytest.mark.requires("nft")
 SECURITY_GROUP = """nft 'table bridge cloud { chain check {

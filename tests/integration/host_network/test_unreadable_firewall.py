@@ -8,10 +8,10 @@ from contextlib import closing
 
 from tests.support.network.loopback_only import LoopbackOnly
 
+from decube.agent.network.firewall.controller import FirewallController
+from decube.agent.network.firewall.traffic import AllowedPodTraffic
+from decube.agent.node_state.problems import NodeProblemTracker
 from decube.kit.clock import SystemClock
-from decube.parts.orchestrator.agent.network.firewall.controller import FirewallController
-from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
-from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
 
 
 def test_only_a_lasting_failure_to_read_the_firewall_is_reported() -> None:

@@ -26,7 +26,7 @@ from tests.support.installation.traffic import Traffic
 from tests.support.nodes.object_client import ObjectClient
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.kinds import NODES
+from decube.kube.kinds import NODES
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

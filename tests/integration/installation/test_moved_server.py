@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from tests.support.nodes.agent import Cluster
 
+from decube.agent.bootstrap import join_cluster, set_kubeconfig_server_address
 from decube.client.kubernetes.kubeconfig import read_cluster
 from decube.installation import plan
 from decube.installation.credentials import Invitation
@@ -16,7 +17,6 @@ from decube.installation.identity import Identity
 from decube.installation.layout import Installation, Layout
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Unauthenticated
-from decube.parts.orchestrator.agent.bootstrap import join_cluster, set_kubeconfig_server_address
 
 OLD_ADDRESS = "127.0.0.2:21999"
 

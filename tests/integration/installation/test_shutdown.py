@@ -11,7 +11,7 @@ from tests.support.installation.cluster import IMAGE, import_image, install, wai
 from tests.support.installation.machines import Lab, Machine
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.conditions import find_condition, is_condition_true
+from decube.kube.conditions import find_condition, is_condition_true
 
 if TYPE_CHECKING:
     from pathlib import Path

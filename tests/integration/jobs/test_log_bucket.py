@@ -13,13 +13,13 @@ from tests.support.jobs.logs import LOG, logs_in, running, text_of
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.archives.location.factory import open_location
+from decube.jobs.artifacts.storage import FileStorage
 from decube.kit.errors import Conflict, Invalid, Unavailable
-from decube.parts.jobs.artifacts.storage import FileStorage
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
-    from decube.parts.jobs.logs.service import LogService
+    from decube.jobs.logs.service import LogService
 
 
 @pytest.fixture

@@ -25,9 +25,9 @@ from tests.support.network.websocket import (
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.archives.location.directory import DirectoryLocation
+from decube.jobs.api.rest.logs import LogRoutes
+from decube.jobs.logs.run_lookup import RunState
 from decube.kit.clock import SystemClock
-from decube.parts.jobs.api.rest.logs import LogRoutes
-from decube.parts.jobs.logs.run_lookup import RunState
 from decube.serving.part import Part
 from decube.serving.rest.cors import Cors
 from decube.serving.rest.dependencies import RestDependencies, RestOptions
@@ -38,8 +38,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
+    from decube.jobs.logs.service import LogService
     from decube.kit.net.addresses import Address
-    from decube.parts.jobs.logs.service import LogService
 
 PATH = f"/api/v1/runs/{RUN}/log"
 EVENTS = {"accept": "text/event-stream"}
@@ -131,7 +131,7 @@ async def test_the_log_of_a_run_that_ended_in_the_queue_is_not_waited_for(
     api: Api, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Following it took two poll intervals, although no executor had anything to upload."""
-    monkeypatch.setattr("decube.parts.jobs.logs.reader.RUN_POLL_INTERVAL_S", 3600)
+    monkeypatch.setattr("decube.jobs.logs.reader.RUN_POLL_INTERVAL_S", 3600)
     api.runs[str(RUN)] = RunState(0, is_over=True)
     response = await api.client.get(PATH, params={"follow": "true"})
     assert (response.status_code, response.content) == (200, b"")

@@ -12,9 +12,9 @@ from decube.client.http_client import HttpClient
 from decube.client.local_token import with_local_token
 from decube.client.rest import RestClient
 from decube.client.signed_token import SignedToken
+from decube.jobs.executor.client import ExecutorClient, TokenSource
+from decube.jobs.protocol import Registration
 from decube.kit.errors import Unauthenticated
-from decube.parts.jobs.executor.client import ExecutorClient, TokenSource
-from decube.parts.jobs.protocol import Registration
 
 if TYPE_CHECKING:
     from pathlib import Path

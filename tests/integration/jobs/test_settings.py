@@ -24,8 +24,8 @@ def test_disabled_jobs_cost_nothing(tmp_path: Path) -> None:
     with NodeProcess(tmp_path, **settings) as node:
         node.ensure_started()
         imported = node.log.read_text()
-        assert "decube.parts.pods" in imported
-        assert "decube.parts.jobs" not in imported
+        assert "decube.api.pods" in imported
+        assert "decube.jobs" not in imported
         with pytest.raises(Unimplemented):
             RestClient(node.rest_address, 10).call("GET", JOBS)
 

@@ -15,9 +15,9 @@ from tests.support.waiting import wait_until
 from decube.config.load import load
 from decube.daemon.node_state import NodeState
 from decube.daemon.problems.server import find_leader_problems
-from decube.election.election import ELECTION_KEY, Candidate
-from decube.election.leadership import Leadership
 from decube.kit.tasks import cancel_and_wait
+from decube.store.election.election import ELECTION_KEY, Candidate
+from decube.store.election.leadership import Leadership
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:

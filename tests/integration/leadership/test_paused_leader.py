@@ -15,14 +15,14 @@ from tests.support.replication.leading_writer import KEY
 from tests.support.store.backends import remote
 from tests.support.waiting import WAIT_S_MAX
 
-from decube.election.election import Candidate
-from decube.election.leadership import Leadership
+from decube.store.election.election import Candidate
+from decube.store.election.leadership import Leadership
 from decube.store.types import KeyRange, Put, RangeRequest, Txn
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from decube.election.fenced import FencedStore
+    from decube.store.election.fenced import FencedStore
 
 ROOT = Path(__file__).resolve().parents[3]
 TTL_S = 3

@@ -11,10 +11,10 @@ from tests.support.store.backends import embedded, remote, serving
 
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict, Exhausted, Unavailable
-from decube.migration import comparison
-from decube.migration.fence import begin_cutover, make_source_read_only, make_source_writable
-from decube.migration.options import MigrationOptions
-from decube.migration.source import PrefixMapping
+from decube.store.migration import comparison
+from decube.store.migration.fence import begin_cutover, make_source_read_only, make_source_writable
+from decube.store.migration.options import MigrationOptions
+from decube.store.migration.source import PrefixMapping
 from decube.store.types import Delete, KeyRange, Put, Txn
 
 if TYPE_CHECKING:

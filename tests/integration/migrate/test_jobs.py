@@ -20,20 +20,20 @@ from decube.client.rest import RestClient
 from decube.client.routes import PROBLEMS
 from decube.config.settings import Settings
 from decube.daemon.backends.stores import open_embedded
+from decube.jobs.schedules.types import SCHEDULES, Schedule, ScheduleSpec, ScheduleStatus
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Denied
 from decube.kit.ids import RandomIds
-from decube.migration.migration import Migration
-from decube.migration.options import MigrationOptions
-from decube.migration.source import PrefixMapping
 from decube.model.access_state import KEY, AccessState
 from decube.model.metadata import ObjectMeta
 from decube.model.reserved_keys import JOBS_PAUSED_KEY
 from decube.objects.codec import UnreadableRows
 from decube.objects.objects import Objects
-from decube.parts.jobs.schedules.types import SCHEDULES, Schedule, ScheduleSpec, ScheduleStatus
 from decube.store.embedded import EtcdListenerOptions
 from decube.store.embedded.options import ListenerTls
+from decube.store.migration.migration import Migration
+from decube.store.migration.options import MigrationOptions
+from decube.store.migration.source import PrefixMapping
 from decube.store.pages import has_rows
 from decube.store.remote import TlsOptions
 from decube.store.types import KeyRange, Put, Revision, Txn, WatchRequest

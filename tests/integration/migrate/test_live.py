@@ -14,7 +14,7 @@ from tests.support.waiting import wait_until
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Exhausted
 from decube.kit.tasks import cancel_and_wait
-from decube.migration.leases import LeaseMirror
+from decube.store.migration.leases import LeaseMirror
 from decube.store.types import KeyRange, Put, Txn, WatchRequest
 
 if TYPE_CHECKING:

@@ -12,13 +12,13 @@ from tests.support.peers import peer
 from tests.support.store.backends import embedded
 
 from decube.kit.errors import Invalid
-from decube.migration.migration import Migration
-from decube.migration.options import MigrationOptions
-from decube.migration.rapid_puts import PipelinedPutClient
-from decube.migration.source import PrefixMapping
-from decube.migration.target import Target
 from decube.store.embedded import EtcdListenerOptions
 from decube.store.embedded.options import ListenerTls
+from decube.store.migration.migration import Migration
+from decube.store.migration.options import MigrationOptions
+from decube.store.migration.rapid_puts import PipelinedPutClient
+from decube.store.migration.source import PrefixMapping
+from decube.store.migration.target import Target
 from decube.store.remote import Credentials, RemoteOptions, RemoteStore, TlsOptions
 
 if TYPE_CHECKING:

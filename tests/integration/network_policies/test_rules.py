@@ -10,22 +10,19 @@ from tests.support.nodes.faulty_nft import FaultyNft
 from tests.support.nodes.pod_network import PORT, PodNetwork, ask, datagrams
 from tests.support.tools import require
 
-from decube.kit.net.ip_families import IPV4, IPV6, IpFamily
-from decube.parts.orchestrator.agent.network.policy_chains import (
+from decube.agent.network.policy_chains import (
     PodLabelsAndIps,
     parse_network_policy,
     plan_chains_for_isolated_pods,
 )
-from decube.parts.orchestrator.agent.network.policy_table import (
-    BlockPodIpv6NftablesTable,
-    NetworkPolicyNftablesTable,
-)
-from decube.parts.orchestrator.apiserver.policy_addresses.groups import (
+from decube.agent.network.policy_table import BlockPodIpv6NftablesTable, NetworkPolicyNftablesTable
+from decube.apiserver.policy_addresses.groups import (
     NetworkPolicyPeerIpIndex,
     NetworkPolicyPeerIpSubscription,
     NetworkPolicyPeerPod,
 )
-from decube.parts.orchestrator.policies.rules import peer_pod_selectors
+from decube.kit.net.ip_families import IPV4, IPV6, IpFamily
+from decube.kube.policies.rules import peer_pod_selectors
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -11,7 +11,7 @@ from tests.support.nodes.agent import Cluster
 from tests.support.nodes.traefik import TRAEFIK_IMAGE
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.kinds import INGRESS_CLASSES, SERVICES
+from decube.kube.kinds import INGRESS_CLASSES, SERVICES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -20,14 +20,14 @@ from tests.support.orchestrator.server import Orchestrator
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 
+from decube.agent.bootstrap import join_cluster, set_kubeconfig_server_address
+from decube.agent.certificate_rotation import ClientCertificateManager
+from decube.agent.node_state.problems import NodeProblemTracker
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config, read_client_certificate
 from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.crypto.certificates import certificate_info, read_certificates
 from decube.kit.errors import AlreadyExists, Conflict, DecubeError, Unavailable
-from decube.parts.orchestrator.agent.bootstrap import join_cluster, set_kubeconfig_server_address
-from decube.parts.orchestrator.agent.certificate_rotation import ClientCertificateManager
-from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

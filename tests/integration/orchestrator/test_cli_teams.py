@@ -13,14 +13,14 @@ from tests.support.manual.pages import GUIDES, read_blocks
 from tests.support.orchestrator.teams import Json, Teams, pod_spec, workload_spec
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model import kinds
+from decube.kube import kinds
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from tests.support.orchestrator.server import Orchestrator
 
-    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.kube.kinds import ResourceKind
 
 ROOT_WARNING = "root on the nodes"
 

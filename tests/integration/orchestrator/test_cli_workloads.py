@@ -13,9 +13,9 @@ from tests.support.orchestrator.server import Orchestrator
 from decube.cli.orchestrator import drain
 from decube.client.kubernetes.client import KubernetesClient
 from decube.kit.errors import Exhausted, Unavailable
-from decube.parts.orchestrator.model.kinds import PODS
-from decube.parts.orchestrator.model.metadata import new_controller_reference
-from decube.parts.orchestrator.model.workloads import REVISION_ANNOTATION
+from decube.kube.kinds import PODS
+from decube.kube.metadata import new_controller_reference
+from decube.kube.workloads import REVISION_ANNOTATION
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

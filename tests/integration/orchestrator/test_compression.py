@@ -17,7 +17,7 @@ from tools.ports import free_port
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.client.rest import RestClient
-from decube.parts.orchestrator.model.kinds import CONFIG_MAPS
+from decube.kube.kinds import CONFIG_MAPS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.support.orchestrator.controllers import cluster
 
-from decube.parts.orchestrator.model.kinds import CRON_JOBS, JOBS
+from decube.kube.kinds import CRON_JOBS, JOBS
 
 
 async def test_a_cron_job_runs_again_and_again() -> None:

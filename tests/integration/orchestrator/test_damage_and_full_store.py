@@ -16,7 +16,7 @@ from tests.support.store.backends import remote
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.local_volumes import (
+from decube.kube.local_volumes import (
     STATE,
     VolumeDirectoryState,
     local_volume_path_and_affinity,

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.orchestrator.controllers import Cluster, cluster
 
-from decube.parts.orchestrator.model.kinds import DEPLOYMENTS, PODS, REPLICA_SETS, built_in_kind
-from decube.parts.orchestrator.model.pods import is_active, is_ready
+from decube.kube.kinds import DEPLOYMENTS, PODS, REPLICA_SETS, built_in_kind
+from decube.kube.pods import is_active, is_ready
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kube.metadata import Object
 
 
 @pytest.fixture

@@ -14,12 +14,12 @@ from tests.support.nodes.upstream_dns import upstream_dns
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import WAIT_S_MAX
 
+from decube.agent.dns.server import ClusterDnsServer
+from decube.agent.node_state.problems import NodeProblemTracker
+from decube.agent.node_state.services import ServiceAndEndpointInformers
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.clock import SystemClock
-from decube.parts.orchestrator.dns.server import ClusterDnsServer
-from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
-from decube.parts.orchestrator.node_state.services import ServiceAndEndpointInformers
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.orchestrator.server import Orchestrator
-from tests.unit.parts.orchestrator.apiserver.handlers.test_node_join import KEY, request_of
+from tests.unit.apiserver.handlers.test_node_join import KEY, request_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -12,7 +12,7 @@ from tests.support.waiting import WAIT_S_MAX
 
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
-from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, INGRESS_CLASSES, NETWORK_POLICIES
+from decube.kube.kinds import CONFIG_MAPS, INGRESS_CLASSES, NETWORK_POLICIES
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator

@@ -7,14 +7,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from tests.support.orchestrator.controllers import Cluster, cluster
 
-from decube.parts.orchestrator.model.kinds import (
-    DEPLOYMENTS,
-    NAMESPACES,
-    PODS,
-    REPLICA_SETS,
-    built_in_kind,
-)
-from decube.parts.orchestrator.registry.options import DeleteOptions
+from decube.kube.kinds import DEPLOYMENTS, NAMESPACES, PODS, REPLICA_SETS, built_in_kind
+from decube.registry.options import DeleteOptions
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.orchestrator.controllers import Cluster, cluster
 
-from decube.parts.orchestrator.model.kinds import JOBS, PODS
-from decube.parts.orchestrator.model.workloads import job_finished_condition
+from decube.kube.kinds import JOBS, PODS
+from decube.kube.workloads import job_finished_condition
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kube.metadata import Object
 
 INDEX = "batch.kubernetes.io/job-completion-index"
 

@@ -12,7 +12,7 @@ from tests.support.node import QuickEtcd
 from tests.support.nodes.agent import Cluster
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.kinds import CONFIG_MAPS
+from decube.kube.kinds import CONFIG_MAPS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

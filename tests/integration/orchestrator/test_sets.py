@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.orchestrator.controllers import Cluster, cluster
 
-from decube.parts.orchestrator.controllers.workloads.pod_summaries import PodSummary
-from decube.parts.orchestrator.model.kinds import (
+from decube.controllers.workloads.pod_summaries import PodSummary
+from decube.kube.kinds import (
     DAEMON_SETS,
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
@@ -16,13 +16,13 @@ from decube.parts.orchestrator.model.kinds import (
     PODS,
     STATEFUL_SETS,
 )
-from decube.parts.orchestrator.model.metadata import name_of
-from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.kube.metadata import name_of
+from decube.registry.options import WriteOptions
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kube.metadata import Object
 
 
 @pytest.fixture

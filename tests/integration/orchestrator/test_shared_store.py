@@ -15,7 +15,7 @@ from tests.support.orchestrator.server import Orchestrator
 from tests.support.orchestrator.teams import Teams
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, NAMESPACES
+from decube.kube.kinds import CONFIG_MAPS, NAMESPACES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

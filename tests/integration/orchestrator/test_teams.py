@@ -20,7 +20,7 @@ from tests.support.orchestrator.teams import (
 from tests.support.waiting import wait_until
 
 from decube.client.kubernetes.resource import Resource
-from decube.parts.orchestrator.model import kinds
+from decube.kube import kinds
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -18,7 +18,7 @@ from tests.support.waiting import wait_until
 
 from decube.client.rest import RestClient
 from decube.kit.net.unix_sockets import OWNER_SOCKET
-from decube.parts.orchestrator.migrations.origin import read_record
+from decube.orchestrator.migrations.origin import read_record
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -16,9 +16,9 @@ from tests.support.tools import require
 from decube.cli.command_list import app
 from decube.cli.parsing.cyclopts_app import to_cyclopts
 from decube.daemon.api.page import COMMANDS
-from decube.parts.web.files import is_complete, start_modules, version
 from decube.serving.rest.dependencies import RestOptions
 from decube.serving.rest.openapi.docs_page import ASSETS, STATIC
+from decube.web.files import is_complete, start_modules, version
 
 if TYPE_CHECKING:
     from tests.support.api import RestApi

@@ -12,9 +12,9 @@ import pytest
 from tests.support.api import ANY_PORT, WAIT_S_MAX, rest_api
 from tests.support.store.snapshots import noise
 
-from decube.parts.snapshots.manifest import SNAPSHOT_FORMAT
-from decube.parts.snapshots.tar_archive import archive_size
 from decube.serving.rest.dependencies import RestOptions
+from decube.snapshots.manifest import SNAPSHOT_FORMAT
+from decube.snapshots.tar_archive import archive_size
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:

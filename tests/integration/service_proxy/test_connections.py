@@ -13,18 +13,12 @@ from tests.support.orchestrator.services import ADDRESS, endpoint, service, slic
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 
+from decube.agent.service_proxy.netlink import list_session_affinity_entries, proxy_nft_table_exists
+from decube.agent.service_proxy.nft import commit_transaction, remove_service_proxy_rules
+from decube.agent.service_proxy.table import TABLE_NAME
 from decube.kit.net.ip_families import IPV4
+from decube.kube.nftables_syntax import nft_delete_table_script
 from decube.model.cluster_networks import ClusterNetworks
-from decube.parts.orchestrator.model.nftables_syntax import nft_delete_table_script
-from decube.parts.orchestrator.service_proxy.netlink import (
-    list_session_affinity_entries,
-    proxy_nft_table_exists,
-)
-from decube.parts.orchestrator.service_proxy.nft import (
-    commit_transaction,
-    remove_service_proxy_rules,
-)
-from decube.parts.orchestrator.service_proxy.table import TABLE_NAME
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -15,16 +15,16 @@ from tests.support.orchestrator.server import Orchestrator
 from tests.support.orchestrator.services import endpoint, node, service, slice_of
 from tests.support.waiting import WAIT_S_MAX
 
+from decube.agent.node_state.problems import NodeProblemTracker
+from decube.agent.node_state.services import ServiceAndEndpointInformers
+from decube.agent.service_proxy.proxy import ServiceProxy
+from decube.agent.service_proxy.proxy_health import STATUS_PORT
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.informer import Informer, SharedInformer
 from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.clock import SystemClock
-from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, SERVICES
-from decube.parts.orchestrator.model.nodes import PROXY_HEALTH_PORT
-from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
-from decube.parts.orchestrator.node_state.services import ServiceAndEndpointInformers
-from decube.parts.orchestrator.service_proxy.proxy import ServiceProxy
-from decube.parts.orchestrator.service_proxy.proxy_health import STATUS_PORT
+from decube.kube.kinds import ENDPOINT_SLICES, NODES, SERVICES
+from decube.kube.nodes import PROXY_HEALTH_PORT
 
 CLOSE_WAIT_TIMEOUT = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
 

@@ -12,18 +12,18 @@ from tests.support.network.loopback_only import LoopbackOnly
 from tests.support.orchestrator.services import changes, endpoint, node, service, slice_of
 from tests.support.tools import require
 
-from decube.kit.errors import Unavailable
-from decube.kit.net.ip_families import IPV4
-from decube.parts.orchestrator.service_proxy.change_set import NftablesChangeSet
-from decube.parts.orchestrator.service_proxy.desired_state import DesiredProxyState
-from decube.parts.orchestrator.service_proxy.frontends import ServiceFrontend
-from decube.parts.orchestrator.service_proxy.netlink import (
+from decube.agent.service_proxy.change_set import NftablesChangeSet
+from decube.agent.service_proxy.desired_state import DesiredProxyState
+from decube.agent.service_proxy.frontends import ServiceFrontend
+from decube.agent.service_proxy.netlink import (
     can_commit_nftables_changes_by_netlink,
     encode_nftables_batch,
     send_netlink_batch,
 )
-from decube.parts.orchestrator.service_proxy.nftables import NftablesProxier
-from decube.parts.orchestrator.service_proxy.table import INITIAL_CHAINS
+from decube.agent.service_proxy.nftables import NftablesProxier
+from decube.agent.service_proxy.table import INITIAL_CHAINS
+from decube.kit.errors import Unavailable
+from decube.kit.net.ip_families import IPV4
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

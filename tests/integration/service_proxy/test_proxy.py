@@ -13,16 +13,16 @@ from tests.support.orchestrator.services import ADDRESS, endpoint, node, service
 from tests.support.tools import require
 from tests.support.waiting import WAIT_S_MAX
 
+from decube.agent.node_state.problems import NodeProblemTracker
+from decube.agent.node_state.services import ServiceAndEndpointInformers
+from decube.agent.service_proxy.nft import remove_service_proxy_rules
+from decube.agent.service_proxy.proxy import ServiceProxy
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.informer import Informer, SharedInformer
 from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.clock import SystemClock
 from decube.kit.process.subprocesses import run_program
-from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, SERVICES
-from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
-from decube.parts.orchestrator.node_state.services import ServiceAndEndpointInformers
-from decube.parts.orchestrator.service_proxy.nft import remove_service_proxy_rules
-from decube.parts.orchestrator.service_proxy.proxy import ServiceProxy
+from decube.kube.kinds import ENDPOINT_SLICES, NODES, SERVICES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -11,11 +11,11 @@ import pytest
 from tests.support.network.loopback_only import LoopbackOnly
 from tests.support.orchestrator.services import changes, endpoint, service, slice_of
 
+from decube.agent.service_proxy.desired_state import DesiredProxyState
+from decube.agent.service_proxy.health_checks import HealthCheckNodePortServer
+from decube.agent.service_proxy.proxy_health import ProxyHealthServer
 from decube.kit.clock import SystemClock
 from decube.kit.net.ip_families import IPV4
-from decube.parts.orchestrator.service_proxy.desired_state import DesiredProxyState
-from decube.parts.orchestrator.service_proxy.health_checks import HealthCheckNodePortServer
-from decube.parts.orchestrator.service_proxy.proxy_health import ProxyHealthServer
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

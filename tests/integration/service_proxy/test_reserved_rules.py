@@ -11,9 +11,9 @@ from tests.support.nodes.pod_network import PORT, ask
 from tests.support.nodes.proxied_cluster import Cluster
 from tests.support.orchestrator.services import ADDRESS, service
 
+from decube.agent.service_proxy.reserved_rules import exempt_from_loaded_rules
 from decube.kit.net.ip_families import IP_FAMILIES
 from decube.model.reserved_addresses import ReservedAddressSet, parse_reserved_address
-from decube.parts.orchestrator.service_proxy.reserved_rules import exempt_from_loaded_rules
 
 pytestmark = pytest.mark.requires("nft", "conntrack")
 OTHER_FORMS = ("1-99/udp", "192.0.2.1:1", "[2001:db8::1]:1", "192.0.2.2", "2001:db8::2", "::/0")

@@ -11,11 +11,11 @@ from tests.support.network.shell import shell
 from tests.support.nodes.pod_network import PodNetwork, ask, datagrams
 from tests.support.orchestrator.services import ADDRESS, changes, endpoint, node, service, slice_of
 
+from decube.agent.service_proxy.desired_state import DesiredProxyState
+from decube.agent.service_proxy.userspace import UserspaceProxier
 from decube.client.kubernetes.informer import Change
 from decube.kit.net.ip_families import ip_family_of
 from decube.kit.net.local_addresses import route_source
-from decube.parts.orchestrator.service_proxy.desired_state import DesiredProxyState
-from decube.parts.orchestrator.service_proxy.userspace import UserspaceProxier
 
 if TYPE_CHECKING:
     from tests.support.nodes.pod_network import Pod

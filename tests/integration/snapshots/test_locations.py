@@ -10,7 +10,7 @@ import pytest
 from tests.support.store.snapshots import gathered, noise, stream
 
 from decube.kit.errors import Corrupt, NotFound
-from decube.parts.snapshots.locations import open_location
+from decube.snapshots.locations import open_location
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

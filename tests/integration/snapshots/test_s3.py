@@ -12,7 +12,7 @@ from tests.support.store.snapshots import noise, stream
 
 from decube.archives.location import bucket
 from decube.kit.errors import Invalid, NotFound, Unauthenticated, Unavailable
-from decube.parts.snapshots.locations import open_location
+from decube.snapshots.locations import open_location
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable

@@ -29,7 +29,7 @@ from decube.kit.errors import (
     Unauthenticated,
     Unavailable,
 )
-from decube.parts.snapshots.locations import SnapshotIndex, open_location
+from decube.snapshots.locations import SnapshotIndex, open_location
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

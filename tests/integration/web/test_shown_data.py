@@ -10,7 +10,7 @@ from tests.support.browser import browser
 from tests.support.cli import Cli
 from tests.support.orchestrator.server import Orchestrator
 
-from decube.parts.orchestrator.apiserver.tables.columns import human_duration
+from decube.apiserver.tables.columns import human_duration
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

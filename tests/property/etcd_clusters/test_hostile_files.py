@@ -11,9 +11,9 @@ from hypothesis import example, given, seed
 from hypothesis import strategies as st
 from tests.support.etcd.backups import CA_HASH, PAGE_BYTES, database, e2d_file, sent
 
+from decube.etcd_clusters.backups.e2d import decode_e2d_snapshot
+from decube.etcd_clusters.backups.manifest import BACKUP_FORMAT
 from decube.kit.errors import Damaged, Denied, Unimplemented
-from decube.parts.etcd_clusters.backups.e2d import decode_e2d_snapshot
-from decube.parts.etcd_clusters.backups.manifest import BACKUP_FORMAT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

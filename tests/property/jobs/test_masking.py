@@ -8,7 +8,7 @@ import random  # noqa: TID251 - with a seed
 from hypothesis import given
 from hypothesis import strategies as st
 
-from decube.parts.jobs.executor.supervisor.masking import MASK, SecretMasker
+from decube.jobs.executor.supervisor.masking import MASK, SecretMasker
 
 # Few letters, so that secrets repeat, overlap and contain each other.
 TEXTS = st.text("abc\n", max_size=60).map(str.encode)

@@ -12,6 +12,8 @@ from tests.support.effort import tries
 from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX
 
+from decube.api.pods.service import PODS
+from decube.api.pods.types import Pod
 from decube.kit.clock import ManualClock
 from decube.kit.errors import AlreadyExists, NotFound
 from decube.kit.ids import SequentialIds
@@ -22,8 +24,6 @@ from decube.objects.codec import UnreadableRows
 from decube.objects.objects import Objects
 from decube.objects.pagination import ListQuery
 from decube.objects.watch import ObjectEventType, WatchQuery
-from decube.parts.pods.service import PODS
-from decube.parts.pods.types import Pod
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -6,10 +6,10 @@ import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
 
+from decube.api.pods.service import PodChange
+from decube.api.pods.types import Pod, PodSpec, PodStatus, view_of
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name, Namespace
-from decube.parts.pods.service import PodChange
-from decube.parts.pods.types import Pod, PodSpec, PodStatus, view_of
 
 TEXTS = st.text(alphabet="abc", max_size=3)
 MAPS = st.dictionaries(TEXTS, TEXTS, max_size=3)

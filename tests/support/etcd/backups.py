@@ -13,15 +13,15 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.hmac import HMAC
 from tests.support.store.snapshots import noise, stream
 
+from decube.etcd_clusters.backups.locations import open_backups
+from decube.etcd_clusters.backups.settings import BackupSettings
 from decube.kit.durations import Duration
-from decube.parts.etcd_clusters.backups.locations import open_backups
-from decube.parts.etcd_clusters.backups.settings import BackupSettings
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.parts.etcd_clusters.backups.manifest import Backup
-    from decube.parts.etcd_clusters.backups.service import BackupService
+    from decube.etcd_clusters.backups.manifest import Backup
+    from decube.etcd_clusters.backups.service import BackupService
 
 PAGE_BYTES = 4096
 CA_HASH = bytes(range(32))

@@ -10,10 +10,10 @@ from tests.support.store.backends import remote
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Exhausted
 from decube.kit.tasks import for_each_concurrently
-from decube.migration.migration import Migration
-from decube.migration.options import MigrationOptions
-from decube.migration.record import OWN_KEYS
-from decube.migration.source import PrefixMapping
+from decube.store.migration.migration import Migration
+from decube.store.migration.options import MigrationOptions
+from decube.store.migration.record import OWN_KEYS
+from decube.store.migration.source import PrefixMapping
 from decube.store.types import NO_LEASE, Delete, KeyRange, LeaseId, Put, RangeRequest, Txn
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from tests.support.etcd_clusters.checked_load import RejectedError, call
 
-from decube.parts.etcd_clusters.maintenance.healer import COOL_DOWN_S
+from decube.etcd_clusters.maintenance.healer import COOL_DOWN_S
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from decube.parts.etcd_clusters.process.etcd_process import PID_FILE
+from decube.etcd_clusters.process.etcd_process import PID_FILE
 
 
 def etcd_of_manager(directory: Path) -> int:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
-from decube.parts.etcd_clusters.api.metrics import ManagerCounters, render_metrics
-from decube.parts.etcd_clusters.peers.gossip import GossipStatistics
-from decube.parts.etcd_clusters.types import ClusterStatus, MachineStatus
+from decube.etcd_clusters.api.metrics import ManagerCounters, render_metrics
+from decube.etcd_clusters.peers.gossip import GossipStatistics
+from decube.etcd_clusters.types import ClusterStatus, MachineStatus
 
 
 def cluster_page() -> str:

@@ -18,7 +18,7 @@ from tests.support.peers import etcd_of
 from tests.support.waiting import wait_until
 from tools.servers import DECUBE
 
-from decube.parts.etcd_clusters.backups.locations import FOLDER
+from decube.etcd_clusters.backups.locations import FOLDER
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

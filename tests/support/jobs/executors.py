@@ -6,20 +6,20 @@ import asyncio
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
+from decube.jobs.protocol import Registration, Report, Reports, WorkRequest
+from decube.jobs.runs.dispatch.dispatcher import Dispatcher
+from decube.jobs.runs.dispatch.sessions import ExecutorSessions
+from decube.jobs.runs.storage import RunStorage
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.objects.codec import UnreadableRows
-from decube.parts.jobs.protocol import Registration, Report, Reports, WorkRequest
-from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
-from decube.parts.jobs.runs.dispatch.sessions import ExecutorSessions
-from decube.parts.jobs.runs.storage import RunStorage
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Sequence
 
-    from decube.parts.jobs.protocol import Assignment, ReportedState, Verdict, Work
-    from decube.parts.jobs.runs.dispatch.environment import Environment
-    from decube.parts.jobs.runs.types import Run
+    from decube.jobs.protocol import Assignment, ReportedState, Verdict, Work
+    from decube.jobs.runs.dispatch.environment import Environment
+    from decube.jobs.runs.types import Run
     from decube.store.protocol import Store
 
 

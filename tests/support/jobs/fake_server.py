@@ -1,6 +1,6 @@
 """A fake of the server's side of the executors' protocol, with faults.
 
-It keeps the promises of `decube.parts.jobs.protocol` in memory: sessions that end without requests,
+It keeps the promises of `decube.jobs.protocol` in memory: sessions that end without requests,
 attempts that are repeated, reports that can be stale, and logs that are appended by offset.
 """
 
@@ -16,8 +16,7 @@ from urllib.parse import urlsplit
 import msgspec
 from tests.support.waiting import wait_until
 
-from decube.kit.boot_clock import seconds_since_boot
-from decube.parts.jobs.protocol import (
+from decube.jobs.protocol import (
     Assignment,
     AttemptId,
     LogAppend,
@@ -33,7 +32,8 @@ from decube.parts.jobs.protocol import (
     Work,
     WorkRequest,
 )
-from decube.parts.jobs.types import Task
+from decube.jobs.types import Task
+from decube.kit.boot_clock import seconds_since_boot
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -10,16 +10,16 @@ from prometheus_client import CollectorRegistry
 
 from decube.config.settings import Settings
 from decube.config.store_directories import log_directories
+from decube.jobs.logs.blocks import LogId
+from decube.jobs.logs.run_lookup import RunState
+from decube.jobs.logs.service import LogService, RunLogOptions
+from decube.jobs.runs.storage import RUNS
+from decube.jobs.runs.types import Run, RunStatus
 from decube.kit.clock import SystemClock
 from decube.kit.errors import NotFound
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name, Namespace
 from decube.objects.codec import Codec, UnreadableRows
-from decube.parts.jobs.logs.blocks import LogId
-from decube.parts.jobs.logs.run_lookup import RunState
-from decube.parts.jobs.logs.service import LogService, RunLogOptions
-from decube.parts.jobs.runs.storage import RUNS
-from decube.parts.jobs.runs.types import Run, RunStatus
 from decube.store.embedded import EmbeddedOptions, EmbeddedStore
 from decube.store.types import Put, Txn
 

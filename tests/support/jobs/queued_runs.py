@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from decube.jobs.runs.ids import RunIdGenerator
+from decube.jobs.runs.storage import RunStorage
+from decube.jobs.runs.transactions import in_batches, operations_of
+from decube.jobs.runs.types import Run, RunSpec
+from decube.jobs.types import Task
 from decube.kit.clock import SystemClock
 from decube.model.metadata import ObjectMeta
 from decube.objects.codec import UnreadableRows
-from decube.parts.jobs.runs.ids import RunIdGenerator
-from decube.parts.jobs.runs.storage import RunStorage
-from decube.parts.jobs.runs.transactions import in_batches, operations_of
-from decube.parts.jobs.runs.types import Run, RunSpec
-from decube.parts.jobs.types import Task
 from decube.store.types import Txn
 
 if TYPE_CHECKING:

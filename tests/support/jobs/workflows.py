@@ -10,20 +10,20 @@ from msgspec.structs import replace
 from tests.support.jobs.queued_runs import IDS
 
 from decube.access.users import User
+from decube.jobs.definitions.step_validation import validate_steps
+from decube.jobs.definitions.steps import in_execution_order
+from decube.jobs.runs.dispatch.matching import required_labels
+from decube.jobs.runs.states import cancel
+from decube.jobs.runs.types import Run, RunSpec, RunStatus
+from decube.jobs.types import JobSpec, StepJob, Task
+from decube.jobs.workflows.approvals import Decision, decide
+from decube.jobs.workflows.plan import Snapshot, active_children, plan
+from decube.jobs.workflows.resuming import resume_from_failure
 from decube.model.metadata import ObjectMeta
 from decube.model.timestamps import rfc3339_micro
-from decube.parts.jobs.definitions.step_validation import validate_steps
-from decube.parts.jobs.definitions.steps import in_execution_order
-from decube.parts.jobs.runs.dispatch.matching import required_labels
-from decube.parts.jobs.runs.states import cancel
-from decube.parts.jobs.runs.types import Run, RunSpec, RunStatus
-from decube.parts.jobs.types import JobSpec, StepJob, Task
-from decube.parts.jobs.workflows.approvals import Decision, decide
-from decube.parts.jobs.workflows.plan import Snapshot, active_children, plan
-from decube.parts.jobs.workflows.resuming import resume_from_failure
 
 if TYPE_CHECKING:
-    from decube.parts.jobs.runs.types import StepStatus
+    from decube.jobs.runs.types import StepStatus
 
 ANN = User(name="ann", groups=("release",), method="token")
 """Requests the runs."""

@@ -13,8 +13,8 @@ from tests.support.nodes.object_client import ObjectClient
 from tests.support.orchestrator.server import Orchestrator
 from tools.servers import DECUBE
 
-from decube.parts.orchestrator.model.conditions import is_condition_true
-from decube.parts.orchestrator.model.kinds import EVENTS, NODES, PODS
+from decube.kube.conditions import is_condition_true
+from decube.kube.kinds import EVENTS, NODES, PODS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

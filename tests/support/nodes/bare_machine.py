@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from tests.support.network.loopback_only import LoopbackOnly
 from tools.signals import restore_signals
 
-from decube.parts.orchestrator.agent.node_services.handover import stop_standby_dns_and_api_proxy
+from decube.agent.node_services.handover import stop_standby_dns_and_api_proxy
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -23,12 +23,12 @@ from tools.dist.architectures import host_architecture
 from tools.dist.go_programs import PROJECTS, ensure_programs
 from tools.signals import restore_signals
 
+from decube.agent.mounts import unmount_all_below
+from decube.agent.node_services.handover import stop_standby_dns_and_api_proxy
 from decube.containers.cgroups import PodCgroup, is_cgroup_v2
 from decube.containers.client import ContainerRuntime
 from decube.containers.containerd_config import ENVIRONMENT
 from decube.kit.errors import DecubeError, Internal
-from decube.parts.orchestrator.agent.mounts import unmount_all_below
-from decube.parts.orchestrator.agent.node_services.handover import stop_standby_dns_and_api_proxy
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -17,35 +17,25 @@ from tests.support.network.loopback_only import LoopbackOnly
 from tests.support.network.shell import shell
 from tests.support.waiting import wait_until
 
+from decube.agent.network.cni_config import BRIDGE, CniPaths, is_configured_without_mtu
+from decube.agent.network.firewall.controller import FirewallController
+from decube.agent.network.firewall.traffic import AllowedPodTraffic
+from decube.agent.network.paths.controller import InterNodeRouteController, InterNodeRoutingInputs
+from decube.agent.network.paths.membership import PeerNodeTracker
+from decube.agent.network.paths.peers import PeerNode
+from decube.agent.network.paths.plan import tunnel_port
+from decube.agent.network.pod_network import PodNetworkConfig, plan_pod_bridge
+from decube.agent.network.reconciler import DesiredNetworkProvider, HostNetworkReconciler
+from decube.agent.node_state.problems import (
+    NETWORK_UNAVAILABLE,
+    NodeProblemTracker,
+    NodeProblemType,
+)
 from decube.client.kubernetes.client import KubernetesClient
 from decube.kit.clock import SystemClock
 from decube.kit.net.ip_families import ip_family_of
 from decube.kit.tasks import run_all
 from decube.model.cluster_networks import ClusterNetworks
-from decube.parts.orchestrator.agent.network.cni_config import (
-    BRIDGE,
-    CniPaths,
-    is_configured_without_mtu,
-)
-from decube.parts.orchestrator.agent.network.firewall.controller import FirewallController
-from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
-from decube.parts.orchestrator.agent.network.paths.controller import (
-    InterNodeRouteController,
-    InterNodeRoutingInputs,
-)
-from decube.parts.orchestrator.agent.network.paths.membership import PeerNodeTracker
-from decube.parts.orchestrator.agent.network.paths.peers import PeerNode
-from decube.parts.orchestrator.agent.network.paths.plan import tunnel_port
-from decube.parts.orchestrator.agent.network.pod_network import PodNetworkConfig, plan_pod_bridge
-from decube.parts.orchestrator.agent.network.reconciler import (
-    DesiredNetworkProvider,
-    HostNetworkReconciler,
-)
-from decube.parts.orchestrator.node_state.problems import (
-    NETWORK_UNAVAILABLE,
-    NodeProblemTracker,
-    NodeProblemType,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -53,9 +43,9 @@ if TYPE_CHECKING:
 
     from tests.support.network.switch import MachineNetwork
 
+    from decube.agent.network.desired import DesiredNetwork, ObservedNetwork
     from decube.client.kubernetes.kubeconfig import ClientConfig
-    from decube.parts.orchestrator.agent.network.desired import DesiredNetwork, ObservedNetwork
-    from decube.parts.orchestrator.model.pod_tunnel import TunnelMode
+    from decube.kube.pod_tunnel import TunnelMode
 
 DUAL_STACK: Final = ClusterNetworks("10.240.0.0/12,fd00:240::/48", "10.96.0.0/12,fd00:96::/112")
 IPV6_ONLY: Final = ClusterNetworks("fd00:240::/48", "fd00:96::/112")

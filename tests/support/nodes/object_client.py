@@ -16,14 +16,14 @@ from typing import TYPE_CHECKING, Any
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.client.kubernetes.kubeconfig import load_client_config
-from decube.parts.orchestrator.model.kinds import built_in_kind
+from decube.kube.kinds import built_in_kind
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator, Sequence
     from pathlib import Path
 
     from decube.client.kubernetes.kubeconfig import ClientConfig
-    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.kube.kinds import ResourceKind
 
 Object = dict[str, Any]
 _POLL_INTERVAL_S = 0.5

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 from tests.support.network.loopback_only import LoopbackOnly
 from tests.support.network.switch import Switch
 
-from decube.parts.orchestrator.agent.network.cni_config import BRIDGE
+from decube.agent.network.cni_config import BRIDGE
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

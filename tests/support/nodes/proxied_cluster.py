@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 from tests.support.nodes.pod_network import Pod, PodNetwork, ask
 from tests.support.orchestrator.services import Object, changes, endpoint, node
 
+from decube.agent.service_proxy.desired_state import DesiredProxyState
+from decube.agent.service_proxy.nftables import NftablesProxier
 from decube.kit.net.ip_families import ip_family_of
-from decube.parts.orchestrator.service_proxy.desired_state import DesiredProxyState
-from decube.parts.orchestrator.service_proxy.nftables import NftablesProxier
 
 if TYPE_CHECKING:
     from tests.support.network.switch import MachineNetwork

@@ -12,7 +12,7 @@ import dns.rcode
 import dns.rrset
 from tools.ports import free_port
 
-from decube.parts.orchestrator.dns.resolv_conf import NameServer
+from decube.agent.dns.resolv_conf import NameServer
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

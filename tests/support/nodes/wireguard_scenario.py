@@ -15,10 +15,10 @@ from tests.support.network.switch import Switch
 from tests.support.nodes.network_node import DUAL_STACK, NetworkNode, exchange_datagrams
 from tests.support.waiting import wait_until
 
+from decube.agent.network.paths.plan import WIREGUARD_LINK
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
-from decube.parts.orchestrator.agent.network.paths.plan import WIREGUARD_LINK
-from decube.parts.orchestrator.model.pod_tunnel import WIREGUARD_PORT
+from decube.kube.pod_tunnel import WIREGUARD_PORT
 
 NODE_NETWORK: Final = "172.30.0.0/24"
 _ONLY_WIREGUARD: Final = f"""nft 'table bridge untrusted {{ chain check {{

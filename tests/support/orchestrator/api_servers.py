@@ -22,28 +22,26 @@ from tools.servers import READY_SECONDS_MAX, ServerProcess
 
 from decube.access.guard import OpenGuard
 from decube.access.users import OWNER
+from decube.apiserver.app import KubernetesApi
+from decube.apiserver.audit import Auditor
+from decube.apiserver.health import ApiServerReadinessTracker
+from decube.apiserver.http.limits import DEFAULT_LIMITS, InFlightLimits
+from decube.apiserver.http.request import ApiRequest
+from decube.apiserver.http.responses import ChunkedResponse
+from decube.apiserver.identity.signers import NodeCertificateSigner
+from decube.apiserver.policy_addresses.publisher import NetworkPolicyPeerIpPublisher
+from decube.apiserver.router import Router
+from decube.apiserver.streaming.agent_connections import AgentConnectionBroker
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Denied
 from decube.kit.ids import SequentialIds
-from decube.parts.orchestrator.apiserver.app import KubernetesApi
-from decube.parts.orchestrator.apiserver.audit import Auditor
-from decube.parts.orchestrator.apiserver.http.limits import DEFAULT_LIMITS, InFlightLimits
-from decube.parts.orchestrator.apiserver.http.request import ApiRequest
-from decube.parts.orchestrator.apiserver.http.responses import ChunkedResponse
-from decube.parts.orchestrator.apiserver.policy_addresses.publisher import (
-    NetworkPolicyPeerIpPublisher,
-)
-from decube.parts.orchestrator.apiserver.router import Router
-from decube.parts.orchestrator.apiserver.streaming.agent_connections import AgentConnectionBroker
-from decube.parts.orchestrator.health import ApiServerReadinessTracker
-from decube.parts.orchestrator.identity.signers import NodeCertificateSigner
-from decube.parts.orchestrator.model.kinds import built_in_kind
-from decube.parts.orchestrator.registry.cache.listers import ObjectLister
-from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
-from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.service import Registry
-from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
-from decube.parts.orchestrator.usage.reports import ResourceUsageCache
+from decube.kube.kinds import built_in_kind
+from decube.kube.usage.reports import ResourceUsageCache
+from decube.registry.cache.listers import ObjectLister
+from decube.registry.cache.watch_caches import WatchCacheManager
+from decube.registry.options import WriteOptions
+from decube.registry.service import Registry
+from decube.registry.storage.node_leases import NodeLeaseStore
 from decube.serving.rest.streams import Drain
 
 if TYPE_CHECKING:
@@ -53,7 +51,7 @@ if TYPE_CHECKING:
     from decube.access.guard import RequestCredentials
     from decube.access.permissions import Attributes
     from decube.access.users import User
-    from decube.parts.orchestrator.registry.webhooks.service_resolver import PodTunnelDialer
+    from decube.registry.webhooks.service_resolver import PodTunnelDialer
     from decube.store.protocol import Store
 
 ADMIN_TOKEN: Final = "of-the-administrator"  # noqa: S105 - of a server that ends with the test

@@ -4,7 +4,7 @@ An expression of a type is a template of that type whose `{type}` holes are fill
 then a hole gets the wrong type, so that some expressions do not compile.
 
 Left out is what the packaged kube-apiserver 1.34 lacks or does differently from Kubernetes 1.37,
-such as `sort` and `startsWith`; `tests/unit/parts/orchestrator/cel` has that.
+such as `sort` and `startsWith`; `tests/unit/kube/cel` has that.
 """
 
 from __future__ import annotations

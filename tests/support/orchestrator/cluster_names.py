@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING, Any
 import dns.message
 import dns.rcode
 
-from decube.parts.orchestrator.dns.messages import encode_response, parse_query
-from decube.parts.orchestrator.dns.zone import ClusterDnsZone, service_dns_records_by_name
+from decube.agent.dns.messages import encode_response, parse_query
+from decube.agent.dns.zone import ClusterDnsZone, service_dns_records_by_name
 
 if TYPE_CHECKING:
     from dns.message import Message
 
-    from decube.parts.orchestrator.dns.messages import DnsQuery
+    from decube.agent.dns.messages import DnsQuery
 
 
 def service(name: str, *ports: dict[str, Any], **spec: Any) -> dict[str, Any]:  # noqa: ANN401

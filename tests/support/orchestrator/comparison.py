@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from tests.support.orchestrator.api_servers import OwnApi, RawResponse, RealApiServer
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kube.metadata import Object
 
     Body = Callable[[Object], object] | object
     """A request body, or a function that makes it from the object as that server stores it."""

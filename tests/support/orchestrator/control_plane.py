@@ -13,23 +13,23 @@ from tests.support.orchestrator.sample_objects import kind_named
 from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX
 
+from decube.apiserver.health import ControlPlaneHealthReporter
+from decube.controllers.runtime.runner import controller_task_factories
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
-from decube.parts.orchestrator.controllers.runtime.runner import controller_task_factories
-from decube.parts.orchestrator.health import ControlPlaneHealthReporter
-from decube.parts.orchestrator.registry.cache.listers import ObjectLister
-from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
-from decube.parts.orchestrator.registry.service import Registry
-from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
-from decube.parts.orchestrator.scheduler.start import run_scheduler_once_node_or_pod_exists
 from decube.reconcile.supervisor import Supervisor
+from decube.registry.cache.listers import ObjectLister
+from decube.registry.options import DeleteOptions, WriteOptions
+from decube.registry.service import Registry
+from decube.registry.storage.rows import decode_stored_object
+from decube.scheduler.start import run_scheduler_once_node_or_pod_exists
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-    from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.webhooks.service_resolver import PodTunnelDialer
+    from decube.kube.metadata import Object
+    from decube.registry.webhooks.service_resolver import PodTunnelDialer
     from decube.store.protocol import Store
 
 

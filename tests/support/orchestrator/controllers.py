@@ -11,41 +11,38 @@ from tests.support.orchestrator.token_key import shared_token_key
 from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX
 
+from decube.apiserver.aggregation.aggregator import Aggregator
+from decube.apiserver.identity.files import derive_cluster_ca
+from decube.apiserver.identity.signers import UserCertificateSigner
+from decube.controllers.api_server import new_api_server_controllers
+from decube.controllers.config import ControllerConfig
+from decube.controllers.manager import new_controllers
+from decube.controllers.runtime.controller import AnyController, Controller
+from decube.controllers.runtime.runner import controller_task_factories
+from decube.controllers.runtime.snapshot import CachedObject, CacheSnapshot
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
+from decube.kube.errors import StatusError
+from decube.kube.kinds import PODS, ResourceKind, built_in_kind
+from decube.kube.usage.reports import ResourceUsageCache
 from decube.model.timestamps import rfc3339
 from decube.objects.cache_storage import Entries, Entry
-from decube.parts.orchestrator.aggregation.aggregator import Aggregator
-from decube.parts.orchestrator.controllers.api_server import new_api_server_controllers
-from decube.parts.orchestrator.controllers.config import ControllerConfig
-from decube.parts.orchestrator.controllers.manager import new_controllers
-from decube.parts.orchestrator.controllers.runtime.controller import AnyController, Controller
-from decube.parts.orchestrator.controllers.runtime.runner import controller_task_factories
-from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
-from decube.parts.orchestrator.identity.files import derive_cluster_ca
-from decube.parts.orchestrator.identity.signers import UserCertificateSigner
-from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.kinds import PODS, ResourceKind, built_in_kind
-from decube.parts.orchestrator.registry.cache.listers import ObjectLister
-from decube.parts.orchestrator.registry.cache.watch_cache import index_functions_of_kind
-from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
-from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
-from decube.parts.orchestrator.registry.service import Registry
-from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
-from decube.parts.orchestrator.registry.storage.selection import (
-    IndexedObjectFields,
-    decode_indexed_fields,
-)
-from decube.parts.orchestrator.usage.reports import ResourceUsageCache
 from decube.reconcile.supervisor import Supervisor
+from decube.registry.cache.listers import ObjectLister
+from decube.registry.cache.watch_cache import index_functions_of_kind
+from decube.registry.cache.watch_caches import WatchCacheManager
+from decube.registry.options import DeleteOptions, WriteOptions
+from decube.registry.service import Registry
+from decube.registry.storage.rows import encode_for_storage
+from decube.registry.storage.selection import IndexedObjectFields, decode_indexed_fields
 from decube.store.types import KeyValue, Revision
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterator
     from datetime import datetime
 
-    from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.webhooks.service_resolver import PodTunnelDialer
+    from decube.kube.metadata import Object
+    from decube.registry.webhooks.service_resolver import PodTunnelDialer
     from decube.store.protocol import Store
 
 NAMESPACES = built_in_kind("v1", "Namespace")

@@ -9,19 +9,19 @@ from typing import TYPE_CHECKING, Any, Final
 
 from tests.support.store.backends import embedded
 
+from decube.apiserver.diagnosis.evaluator import ObjectDiagnoser
 from decube.kit.clock import ManualClock
-from decube.parts.orchestrator.diagnosis.evaluator import ObjectDiagnoser
-from decube.parts.orchestrator.model import kinds
-from decube.parts.orchestrator.model.metadata import key_of
-from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
-from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
+from decube.kube import kinds
+from decube.kube.metadata import key_of
+from decube.registry.cache.watch_caches import WatchCacheManager
+from decube.registry.storage.rows import encode_for_storage
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.kube.kinds import ResourceKind
 
 Json = dict[str, Any]
 Stored = tuple["ResourceKind", Json]

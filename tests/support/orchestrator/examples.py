@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import yaml
 
-from decube.parts.orchestrator.model.kinds import ResourceKind, Subresource, built_in_kind
+from decube.kube.kinds import ResourceKind, Subresource, built_in_kind
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kube.metadata import Object
 
 _DIRECTORY: Final = Path(__file__).parents[2] / "conformance" / "orchestrator"
 _VERBS: Final = ("get", "patch", "update")

@@ -16,14 +16,14 @@ from tests.support.orchestrator.control_plane import ControlPlane, new_control_p
 from decube.kit.http.messages import Headers, encode_response_head
 from decube.kit.ids import RandomIds
 from decube.kit.tasks import cancel_and_wait
-from decube.parts.orchestrator.model.kinds import PODS
-from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.kube.kinds import PODS
+from decube.registry.options import WriteOptions
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kube.metadata import Object
 
 GROUP = "wardle.example.com"
 BASE = f"/apis/{GROUP}/v1"

@@ -9,23 +9,20 @@ from typing import TYPE_CHECKING, Any
 from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX
 
+from decube.controllers.runtime.controller import ControllerContext, ObjectController
+from decube.controllers.runtime.runner import ControllerRunner
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
-from decube.parts.orchestrator.controllers.runtime.controller import (
-    ControllerContext,
-    ObjectController,
-)
-from decube.parts.orchestrator.controllers.runtime.runner import ControllerRunner
-from decube.parts.orchestrator.model.kinds import NAMESPACES, ResourceKind
-from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
-from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
-from decube.parts.orchestrator.registry.service import Registry
+from decube.kube.kinds import NAMESPACES, ResourceKind
+from decube.registry.cache.watch_caches import WatchCacheManager
+from decube.registry.options import DeleteOptions, WriteOptions
+from decube.registry.service import Registry
 from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
+    from decube.kube.metadata import Object, ObjectKey
     from decube.store.protocol import Store, Watch
     from decube.store.types import WatchBatch, WatchRequest
 

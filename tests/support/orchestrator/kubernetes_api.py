@@ -15,17 +15,17 @@ from tests.support.waiting import wait_until
 from tools.ports import free_port
 
 from decube.kit.net.ip_families import ip_family_of
-from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.kinds import built_in_kind
-from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.patches.merge_patch import apply_merge_patch
+from decube.kube.errors import StatusError
+from decube.kube.kinds import built_in_kind
+from decube.registry.options import WriteOptions
+from decube.registry.patches.merge_patch import apply_merge_patch
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.service import Registry
+    from decube.kube.kinds import ResourceKind
+    from decube.kube.metadata import Object
+    from decube.registry.service import Registry
 
 NAMESPACE: Final = "compared"
 _TOKEN: Final = "of-the-administrator"  # noqa: S105 - of a server that ends with the test

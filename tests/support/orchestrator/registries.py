@@ -10,11 +10,11 @@ from tests.support.store.backends import embedded
 
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
-from decube.parts.orchestrator.model.kinds import NAMESPACES
-from decube.parts.orchestrator.registry.cache.listers import ObjectLister
-from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
-from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.service import Registry
+from decube.kube.kinds import NAMESPACES
+from decube.registry.cache.listers import ObjectLister
+from decube.registry.cache.watch_caches import WatchCacheManager
+from decube.registry.options import WriteOptions
+from decube.registry.service import Registry
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

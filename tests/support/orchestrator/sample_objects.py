@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from decube.parts.orchestrator.model.kinds import built_in_kinds
+from decube.kube.kinds import built_in_kinds
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kube.kinds import ResourceKind
+    from decube.kube.metadata import Object
 
 _TIME = "2026-01-01T00:00:00Z"
 _STORAGE = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}

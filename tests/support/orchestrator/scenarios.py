@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from tests.support.orchestrator.comparison import ApiComparison, Body
     from tests.support.orchestrator.examples import Example
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kube.metadata import Object
 
 MERGE: Final = "application/merge-patch+json"
 _STRATEGIC: Final = "application/strategic-merge-patch+json"

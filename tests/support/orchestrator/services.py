@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from decube.client.kubernetes.informer import Change
-from decube.parts.orchestrator.model.metadata import key_of
+from decube.kube.metadata import key_of
 
 Object = dict[str, Any]
 ADDRESS = "10.96.0.20"

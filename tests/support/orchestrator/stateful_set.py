@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from tests.support.nodes.containerd import IMAGE
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model.kinds import STATEFUL_SETS
+from decube.kube.kinds import STATEFUL_SETS
 
 if TYPE_CHECKING:
     from tests.support.nodes.agent import Cluster

@@ -9,7 +9,7 @@ from tests.support.cli import InnerCli
 from tests.support.orchestrator.kubernetes_requests import response_of
 from tests.support.waiting import wait_until
 
-from decube.parts.orchestrator.model import kinds
+from decube.kube import kinds
 
 if TYPE_CHECKING:
     from tests.support.orchestrator.server import Orchestrator

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import cache
 
-from decube.parts.orchestrator.identity.token_key import TokenSigningKey, derive_token_signing_key
+from decube.apiserver.identity.token_key import TokenSigningKey, derive_token_signing_key
 
 
 @cache

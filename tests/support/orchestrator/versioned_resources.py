@@ -11,8 +11,8 @@ from tests.support.orchestrator.controllers import all_controllers
 from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX
 
+from decube.controllers.runtime.runner import controller_task_factories
 from decube.kit.clock import SystemClock
-from decube.parts.orchestrator.controllers.runtime.runner import controller_task_factories
 from decube.reconcile.supervisor import Supervisor
 
 if TYPE_CHECKING:

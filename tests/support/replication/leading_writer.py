@@ -14,14 +14,14 @@ from typing import TYPE_CHECKING
 
 from tests.support.store.backends import remote
 
-from decube.election.election import Candidate
-from decube.election.leadership import Leadership
 from decube.kit import logging
 from decube.kit.errors import NotLeader
+from decube.store.election.election import Candidate
+from decube.store.election.leadership import Leadership
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
-    from decube.election.fenced import FencedStore
+    from decube.store.election.fenced import FencedStore
 
 KEY = b"/test/written-by"
 

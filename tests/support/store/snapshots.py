@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 from decube.archives.chunks import ChunkFormat
 from decube.archives.writer import write_chunks
-from decube.parts.snapshots.dependencies import SnapshotDependencies, SnapshotOptions
-from decube.parts.snapshots.locations import SnapshotIndex
-from decube.parts.snapshots.manifest import Manifest
-from decube.parts.snapshots.service import Snapshots
+from decube.snapshots.dependencies import SnapshotDependencies, SnapshotOptions
+from decube.snapshots.locations import SnapshotIndex
+from decube.snapshots.manifest import Manifest
+from decube.snapshots.service import Snapshots
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

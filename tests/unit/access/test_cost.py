@@ -9,11 +9,11 @@ from tests.support.store.backends import embedded
 
 from decube.access.authorization.types import ClusterRole, Subject
 from decube.access.control import AccessControl
+from decube.api.access_control.policies import Policies
+from decube.api.access_control.reviews import AccessReviews
 from decube.config.sections.access import AccessSettings
 from decube.kit.errors import Unavailable
 from decube.objects.codec import UnreadableRows
-from decube.parts.access.policies import Policies
-from decube.parts.access.reviews import AccessReviews
 
 
 async def test_requests_share_current_roles_while_access_control_is_off() -> None:

@@ -14,13 +14,13 @@ from tests.support.store.backends import embedded
 from decube.access.control import AccessControl
 from decube.access.guard import RequestCredentials
 from decube.access.users import OWNER
+from decube.api.access_control.part import AccessPart
+from decube.api.access_control.tokens import Tokens
+from decube.api.access_control.types import TokenDraft
 from decube.config.sections.access import AccessSettings
 from decube.kit.errors import Unavailable
 from decube.kit.tasks import cancel_and_wait
 from decube.objects.codec import UnreadableRows
-from decube.parts.access.part import AccessPart
-from decube.parts.access.tokens import Tokens
-from decube.parts.access.types import TokenDraft
 
 if TYPE_CHECKING:
     from decube.store.protocol import Store

@@ -8,9 +8,9 @@ from tests.support.store.backends import embedded
 from decube.access.authentication.bearer_tokens.types import ID_LENGTH
 from decube.access.control import AccessControl
 from decube.access.revocations import RevocationList
+from decube.api.access_control.tokens import Tokens
 from decube.config.sections.access import AccessSettings
 from decube.objects.codec import UnreadableRows
-from decube.parts.access.tokens import Tokens
 
 
 @pytest.mark.parametrize("has_authenticator", [False, True])

@@ -15,10 +15,10 @@ from decube.archives.location import earlier
 from decube.archives.location.directory import DirectoryLocation
 from decube.archives.location.factory import open_location
 from decube.archives.location.history import LocationHistory
+from decube.etcd_clusters.backups.manifest import BACKUP_FORMAT
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Conflict, Denied, NotFound
 from decube.kit.ids import SequentialIds
-from decube.parts.etcd_clusters.backups.manifest import BACKUP_FORMAT
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -8,13 +8,18 @@ import subprocess
 import sys
 from typing import TYPE_CHECKING
 
+from tests.support.parts import PACKAGES_OF_PARTS
+
 from decube.cli.command_list import app
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
-SERVER = ("decube.daemon", "decube.serving", "decube.parts", "decube.objects", "decube._native")
+PARTS = [
+    f"decube.{path.replace('/', '.')}" for paths in PACKAGES_OF_PARTS.values() for path in paths
+]
+SERVER = ("decube.daemon", "decube.serving", *PARTS, "decube.objects", "decube._native")
 NEVER = (*SERVER, "cyclopts", "rich", "litestar", "uvloop", "structlog", "httpx2")
 LARGE = ("grpc", "google.protobuf", "cryptography", "yaml", "http.client")
 NOT_FOR_HTTP = (*NEVER, *LARGE, "decube.config")

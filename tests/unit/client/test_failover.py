@@ -15,7 +15,7 @@ from decube.client.kubernetes import client, reconnection
 from decube.client.kubernetes.informer import watch_object
 from decube.client.kubernetes.kubeconfig import ClientConfig
 from decube.kit.errors import Unavailable
-from decube.parts.orchestrator.model.kinds import PODS
+from decube.kube.kinds import PODS
 
 EVENT = b'{"type":"MODIFIED","object":{"metadata":{"resourceVersion":"2"},"port":%d}}\n'
 

@@ -47,12 +47,10 @@ MAPPED_PORTS = "unit/daemon/test_node_state.py::test_mapped_ports_are_advertised
 AUDIT = "unit/access/audit/test_opening.py"
 AUDIT_LIMITS = f"{AUDIT}::test_the_settings_limit_bodies_and_files"
 
-NOTIFICATIONS = (
-    "unit/parts/jobs/notifications/test_settings.py::test_notifications_follow_the_settings"
-)
+NOTIFICATIONS = "unit/jobs/notifications/test_settings.py::test_notifications_follow_the_settings"
 ETCD_USERS = "integration/etcd_users/test_tokens.py"
 KUBECTL = "integration/orchestrator/test_kubectl.py"
-JOB_LOGS = "unit/parts/jobs/logs/test_service.py"
+JOB_LOGS = "unit/jobs/logs/test_service.py"
 
 KEY_TESTS = {
     "access.max_staleness": "unit/access/test_freshness.py::"
@@ -76,7 +74,7 @@ KEY_TESTS = {
     "test_one_command_runs_pods_on_this_machine",
     "orchestrator.certificate_names": "integration/orchestrator/test_certificate_renewal.py::"
     "test_the_api_can_listen_on_all_interfaces",
-    "orchestrator.terminal_pods_max": "unit/parts/orchestrator/controllers/"
+    "orchestrator.terminal_pods_max": "unit/controllers/"
     "test_pod_garbage_collector.py::test_evicted_and_then_the_oldest_pods_are_deleted",
     "orchestrator.node_timeout": "integration/orchestrator/test_node_lifecycle.py::"
     "test_silent_and_deleted_nodes_lose_their_pods",
@@ -98,14 +96,14 @@ KEY_TESTS = {
     "jobs.enabled": "integration/jobs/test_settings.py::test_disabled_jobs_cost_nothing",
     "jobs.executor_ttl": "integration/jobs/test_lost_executors.py::"
     "test_a_job_without_its_server_follows_its_policy",
-    "jobs.file_history": "unit/parts/jobs/artifacts/test_retention.py::"
+    "jobs.file_history": "unit/jobs/artifacts/test_retention.py::"
     "test_files_expire_unless_an_unfinished_run_needs_them",
     "jobs.file_max_bytes": "integration/jobs/test_files.py::"
     "test_files_above_the_limit_are_rejected",
     "jobs.history": f"{JOB_LOGS}::test_logs_are_removed_after_the_history_of_the_settings",
     "jobs.log_location": f"{JOB_LOGS}::test_logs_are_in_the_location_of_the_settings",
     "jobs.log_max_bytes": f"{JOB_LOGS}::test_the_settings_limit_each_log",
-    "jobs.insecure": "unit/parts/jobs/api/test_local_access.py::"
+    "jobs.insecure": "unit/jobs/api/test_local_access.py::"
     "test_insecure_accepts_jobs_with_the_token_on_all_interfaces",
     "jobs.proctor_api": "integration/jobs/test_proctor_api.py::test_a_job_is_published_and_run",
     "jobs.secret_key_file": "integration/jobs/test_definitions.py::"
@@ -191,7 +189,7 @@ KEY_TESTS = {
     "test_a_cluster_is_shown_once_with_its_members_also_after_a_failure",
     "api.rest.max_body_bytes": LIMITS_OF_REST,
     "api.rest.max_connections": LIMITS_OF_REST,
-    "jobs.notifications.use_proxy": "unit/parts/jobs/notifications/test_settings.py::"
+    "jobs.notifications.use_proxy": "unit/jobs/notifications/test_settings.py::"
     "test_webhooks_use_the_proxy_only_on_request",
     "api.rest.idle_timeout": f"{SETTINGS}::test_an_idle_connection_to_rest_is_closed",
     "api.rest.timeout": LIMITS_OF_REST,
@@ -212,7 +210,7 @@ KEY_TESTS = {
     "snapshot.anonymous_retention": "integration/access/test_anonymous_snapshots.py::"
     "test_a_script_outlasts_the_limit",
     "snapshot.compression": f"{SNAPSHOTS}::test_location_and_compression_follow_the_settings",
-    "snapshot.metadata_credentials": "unit/parts/snapshots/test_opening.py::"
+    "snapshot.metadata_credentials": "unit/snapshots/test_opening.py::"
     "test_the_setting_allows_the_metadata_service",
     "snapshot.location": f"{SNAPSHOTS}::test_location_and_compression_follow_the_settings",
     "logging.level": f"{SETTINGS}::test_the_log_has_the_set_level_and_format",
@@ -233,7 +231,7 @@ SECTION_TESTS = {
     ),
     "security.": ("unit/config/test_listener_tls.py", "integration/tls"),
     "snapshot.": (
-        "unit/parts/snapshots",
+        "unit/snapshots",
         "integration/snapshots",
         "unit/config/test_unused.py",
     ),

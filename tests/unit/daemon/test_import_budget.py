@@ -99,7 +99,7 @@ def test_a_client_command_imports_no_more_modules_than_its_budget(
 
 def test_an_agent_does_not_import_what_it_rarely_needs() -> None:
     """`cryptography` alone would be a tenth of its memory."""
-    package = "decube.parts.orchestrator.agent"
-    imports = f"{package}.process, {package}.node_name, decube.parts.orchestrator.dns.server"
+    package = "decube.agent"
+    imports = f"{package}.process, {package}.node_name, decube.agent.dns.server"
     modules = modules_of(f"import sys, {imports}; print(*sys.modules)")
     assert not modules & {"cryptography", "dns", "grpc", "litestar", "numpy"}

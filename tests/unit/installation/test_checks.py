@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from decube.agent.network.overlaps import HostSubnet
 from decube.installation.checks import (
     Finding,
     check_machine,
@@ -19,7 +20,6 @@ from decube.installation.upgrade.record import Release, Upgrade, write_upgrade
 from decube.kit.errors import Conflict
 from decube.kit.net.addresses import Address
 from decube.model.cluster_networks import DEFAULT_NETWORKS
-from decube.parts.orchestrator.agent.network.overlaps import HostSubnet
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from decube.etcd_clusters.types import ClusterStatus, MachineStatus
 from decube.installation import removal
 from decube.installation.identity import Identity, describe_installation
 from decube.installation.layout import Installation, Layout
 from decube.installation.local_server import LocalServer
 from decube.installation.steps import run_steps
-from decube.parts.etcd_clusters.types import ClusterStatus, MachineStatus
 
 if TYPE_CHECKING:
     from pathlib import Path

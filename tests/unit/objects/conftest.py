@@ -9,14 +9,14 @@ import pytest
 from prometheus_client import CollectorRegistry
 from tests.support.store.backends import embedded
 
+from decube.api.pods.service import PODS
+from decube.api.pods.types import Pod, PodSpec, PodStatus
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name, Namespace
 from decube.objects.codec import UnreadableRows
 from decube.objects.objects import Objects
-from decube.parts.pods.service import PODS
-from decube.parts.pods.types import Pod, PodSpec, PodStatus
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:

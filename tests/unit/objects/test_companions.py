@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.unit.objects.conftest import pod
 
+from decube.api.pods.types import Pod, PodStatus
 from decube.kit.errors import AlreadyExists, Conflict
 from decube.objects.objects import Companions
-from decube.parts.pods.types import Pod, PodStatus
 from decube.store.types import (
     Compare,
     CompareOperator,

@@ -8,6 +8,8 @@ import msgspec
 import pytest
 from tests.unit.objects.conftest import Scene, pod
 
+from decube.api.pods.service import PODS
+from decube.api.pods.types import Pod, PodSpec, PodStatus
 from decube.kit.clock import ManualClock
 from decube.kit.errors import AlreadyExists, Conflict, Corrupt, Invalid, NotFound
 from decube.kit.ids import SequentialIds
@@ -15,8 +17,6 @@ from decube.model.metadata import ObjectMeta, ResourceVersion
 from decube.model.names import Name, Namespace
 from decube.objects.codec import UnreadableRows
 from decube.objects.objects import ATTEMPTS_MAX, Objects
-from decube.parts.pods.service import PODS
-from decube.parts.pods.types import Pod, PodSpec, PodStatus
 from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:

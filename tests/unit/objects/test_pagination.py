@@ -19,7 +19,7 @@ from decube.objects.pagination import (
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
-    from decube.parts.pods.types import Pod
+    from decube.api.pods.types import Pod
 
 DEFAULT = Namespace("default")
 

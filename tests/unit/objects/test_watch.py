@@ -8,14 +8,14 @@ import pytest
 from tests.support.waiting import WAIT_S_MAX
 from tests.unit.objects.conftest import Scene, pod
 
+from decube.api.pods.service import PODS
+from decube.api.pods.types import Pod, PodStatus
 from decube.kit.errors import Compacted, Invalid
 from decube.model.metadata import ResourceVersion
 from decube.model.names import Namespace
 from decube.model.selector import EVERYTHING, Selector, parse_selector
 from decube.objects import watch
 from decube.objects.watch import WatchQuery
-from decube.parts.pods.service import PODS
-from decube.parts.pods.types import Pod, PodStatus
 from decube.store.types import Event, RangeRequest, Revision
 
 if TYPE_CHECKING:

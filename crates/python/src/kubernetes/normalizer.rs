@@ -1,6 +1,6 @@
 //! Normalizes decoded JSON as a round trip through a Go type would.
 //!
-//! This is only the walk. The orchestrator's `model/schema/decoder.py` describes the types, and has
+//! This is only the walk. The orchestrator's `kube/schema/decoder.py` describes the types, and has
 //! the rules for scalars and the error messages.
 
 use pyo3::intern;

@@ -98,7 +98,7 @@ async def _last_warning(api: "KubernetesClient", namespace: str, name: str) -> s
 
 
 def _condition(obj: "Object", name: str) -> dict[str, str]:
-    from decube.parts.orchestrator.model.conditions import find_condition
+    from decube.kube.conditions import find_condition
 
     conditions: list[dict[str, str]] | None = obj.get("status", {}).get("conditions")
     return find_condition(conditions, name)

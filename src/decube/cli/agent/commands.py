@@ -22,7 +22,7 @@ from decube.kit.imports import import_structlog
 from decube.kit.net.addresses import read_public_ips
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.agent.options import SystemReserved
+    from decube.agent.options import SystemReserved
 
 T = TypeVar("T")
 Socket = Annotated[
@@ -174,10 +174,10 @@ def agent(
         decube agent --server 10.0.0.1:6443 --token TOKEN
     """
     import_structlog()
+    from decube.agent.options import AgentOptions
+    from decube.agent.process import run
     from decube.client.kubernetes.kubeconfig import load_client_config
     from decube.containers.containerd_paths import locate_containerd
-    from decube.parts.orchestrator.agent.options import AgentOptions
-    from decube.parts.orchestrator.agent.process import run
 
     shutdown_grace_period_s = _parse_shutdown_grace_period_s(shutdown_grace_period)
     log_to_stderr()
@@ -215,10 +215,7 @@ def agent(
 
 def _read_mube_variables() -> dict[str, Any]:
     """Return the options that only the variables of DeCube's predecessor set."""
-    from decube.parts.orchestrator.agent.health import (
-        legacy_heartbeat_interval_s,
-        status_endpoint_overrides_from_env,
-    )
+    from decube.agent.health import legacy_heartbeat_interval_s, status_endpoint_overrides_from_env
 
     return {
         "health": _parse_health_address(os.environ.get("MUBELET_HEALTH_LISTEN") or ":10250"),
@@ -232,10 +229,7 @@ def _establish_identity(
     name: str, kubeconfig: Path | None, data_dir: Path, join: tuple[str, str], connection: Server
 ) -> tuple[str, Path]:
     """Return the node's name and kubeconfig. `join` has the values of `--server` and `--token`."""
-    from decube.parts.orchestrator.agent.node_name import (
-        determine_node_name,
-        verify_certificate_matches_node,
-    )
+    from decube.agent.node_name import determine_node_name, verify_certificate_matches_node
 
     file, own_file = kubeconfig or data_dir / "kubeconfig", data_dir / "kubeconfig"
     name = name or os.environ.get("MUBELET_NODE_NAME", "") or determine_node_name(file, data_dir)
@@ -247,9 +241,9 @@ def _establish_identity(
 
 
 def _resolve_system_reserved(text: str, server_host: str) -> "SystemReserved":
+    from decube.agent.reservation import resolve_system_reserved
     from decube.installation.layout import UNITS, Layout
     from decube.kit.net.local_addresses import is_own_host
-    from decube.parts.orchestrator.agent.reservation import resolve_system_reserved
 
     # The agent of a server that has joined others may know only their addresses.
     has_server = (Layout().units / UNITS["server"]).exists() or is_own_host(server_host)
@@ -257,7 +251,7 @@ def _resolve_system_reserved(text: str, server_host: str) -> "SystemReserved":
 
 
 def _validate_limits(mtu: int, max_pods: int, system_reserved: str) -> None:
-    from decube.parts.orchestrator.agent.reservation import resolve_system_reserved
+    from decube.agent.reservation import resolve_system_reserved
 
     resolve_system_reserved(system_reserved, has_server=False)
     if max_pods not in _MAX_PODS:
@@ -286,10 +280,7 @@ def _reject_dev_node() -> None:
 
 def _update_kubeconfig(file: Path, server: str, token: str, name: str, *, is_own: bool) -> None:
     """Join with a token, and follow `--server`. A kubeconfig of the user is never replaced."""
-    from decube.parts.orchestrator.agent.bootstrap import (
-        join_cluster,
-        set_kubeconfig_server_address,
-    )
+    from decube.agent.bootstrap import join_cluster, set_kubeconfig_server_address
 
     if token and (is_own or not file.exists()):
         _wait_for_server(lambda: join_cluster(server, token, name, file, SystemClock().now()))
@@ -299,7 +290,7 @@ def _update_kubeconfig(file: Path, server: str, token: str, name: str, *, is_own
 
 def _find_local_kubeconfig(connection: Server, data_dir: Path) -> Path:
     """Return the kubeconfig of this machine's server. Only a former node waits for that server."""
-    from decube.parts.orchestrator.agent.node_name import NODE_NAME_FILE
+    from decube.agent.node_name import NODE_NAME_FILE
 
     if not (data_dir / NODE_NAME_FILE).exists():
         return admin_kubeconfig(connection)
@@ -308,8 +299,8 @@ def _find_local_kubeconfig(connection: Server, data_dir: Path) -> Path:
 
 def _wait_for_server(request: Callable[[], Awaitable[T]]) -> T:
     """Repeat a request until a server responds. SIGTERM and Ctrl-C exit with 0, as later on."""
+    from decube.agent.server_wait import retry_until_server_responds
     from decube.kit.process.signals import run_until_signal
-    from decube.parts.orchestrator.agent.server_wait import retry_until_server_responds
 
     results = []
 
@@ -365,9 +356,9 @@ def reset(
 
         decube agent reset
     """
+    from decube.agent.reset import NodeResetPaths, reset_node
     from decube.containers.containerd_paths import locate_containerd
     from decube.kit.process.directory_lock import lock_directory
-    from decube.parts.orchestrator.agent.reset import NodeResetPaths, reset_node
 
     _reject_dev_node()
     confirm("remove all pods from this machine, and its access to the cluster", yes=yes)
@@ -400,8 +391,8 @@ def check(
         decube agent check
     """
     import_structlog()
+    from decube.agent.preflight import run_preflight_checks
     from decube.containers.containerd_paths import locate_containerd
-    from decube.parts.orchestrator.agent.preflight import run_preflight_checks
 
     log_to_stderr()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # So trial pods are removed.

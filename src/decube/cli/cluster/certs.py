@@ -23,8 +23,8 @@ def init(*, directory: Directory = Path(), output: Form = "table") -> None:
 
         decube cluster certs init --cert-dir /etc/decube/certs
     """
+    from decube.etcd_clusters.pki.certificates import create_ca
     from decube.kit.clock import SystemClock
-    from decube.parts.etcd_clusters.pki.certificates import create_ca
 
     files = create_ca(directory, SystemClock().now())
     print_written_paths([files.certificate, files.key], output)
@@ -52,9 +52,9 @@ def generate(
         decube cluster certs generate all --cert-dir /etc/decube/certs
         decube cluster certs gen server --alt-names etcd.example.com,10.0.0.5
     """
+    from decube.etcd_clusters.pki.certificates import ROLES, files_of, renew_certificates
     from decube.kit.clock import SystemClock
     from decube.kit.net.local_addresses import default_route_host
-    from decube.parts.etcd_clusters.pki.certificates import ROLES, files_of, renew_certificates
 
     hosts = [*_LOOPBACK, default_route_host(), *parse_hosts(alt_names)]
     roles = ROLES if kind == "all" else (kind,)

@@ -9,11 +9,7 @@ from typing import Any, Final
 
 from decube.cli.cluster.file import FILE_DEFAULT, read_config_file
 from decube.client.responses import decode_response, error_from_response
-from decube.config.cluster_paths import (
-    MANAGER_DIRECTORY,
-    MANAGER_SOCKET,
-    SERVER_MANAGER_DIRECTORY,
-)
+from decube.config.cluster_paths import MANAGER_DIRECTORY, MANAGER_SOCKET, SERVER_MANAGER_DIRECTORY
 from decube.kit.errors import DecubeError, Denied, Invalid, Unavailable, system_reason
 from decube.kit.http.connections import BlockingConnection, BlockingResponse
 from decube.kit.http.messages import MalformedMessage
@@ -66,7 +62,7 @@ def _candidate_data_directories(config: str, data_dir: Path | None) -> Iterator[
 
 def _read_data_dir_setting(config: str) -> Path:
     """Return the data directory in a file for `decube cluster run` or for `decube up`."""
-    from decube.parts.etcd_clusters.configuration.file import read_cluster_file
+    from decube.etcd_clusters.configuration.file import read_cluster_file
 
     text, name = read_config_file(config)
     try:

@@ -45,8 +45,8 @@ def version() -> None:
     """
     import asyncio
 
+    from decube.etcd_clusters.process.binary import find_binary
     from decube.kit.errors import DecubeError
-    from decube.parts.etcd_clusters.process.binary import find_binary
 
     try:
         etcd = str(asyncio.run(find_binary(None)).version)

@@ -26,7 +26,7 @@ class RunOptions:
 def run_cluster_manager(options: RunOptions) -> int:
     """Run a manager until a signal; return the exit code. Raises `DecubeError`."""
     text, name = read_config_file(options.config)
-    from decube.parts.etcd_clusters.configuration.file import read_cluster_file
+    from decube.etcd_clusters.configuration.file import read_cluster_file
 
     file = read_cluster_file(text, name)
     import_structlog()

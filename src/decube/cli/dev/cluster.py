@@ -28,11 +28,11 @@ from decube.kit.imports import import_structlog
 from decube.kit.net.unix_sockets import OWNER_SOCKET
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.api import Node
+    from decube.kube.api import Node
 
 _NODES: Final = f"{KUBERNETES_MOUNT}/api/v1/nodes"
 _REAL_NODE: Final = "decube.cli.dev.isolated_node"
-_SIMULATED_NODES: Final = "decube.parts.orchestrator.simulation.cluster"
+_SIMULATED_NODES: Final = "decube.agent.simulation.cluster"
 _START_S_MAX: Final = 120.0
 _STOP_S_MAX: Final = 20.0
 _POLL_S_MIN: Final = 0.01
@@ -166,10 +166,10 @@ class DevCluster:
             self.obstacle = Obstacle("containerd or the agent does not start", "--real shows why")
 
     def _start_simulated_nodes(self, earlier: "dict[str, Node]") -> None:
+        from decube.agent.simulation.cluster import run_simulated_nodes
+        from decube.agent.simulation.nodes import SimulatedNodeTemplate, node_name
         from decube.cli.terminal.output import log_to_stderr
         from decube.client.kubernetes.kubeconfig import load_client_config
-        from decube.parts.orchestrator.simulation.cluster import run_simulated_nodes
-        from decube.parts.orchestrator.simulation.nodes import SimulatedNodeTemplate, node_name
 
         template, count = SimulatedNodeTemplate(), self.options.nodes
 
@@ -197,7 +197,7 @@ class DevCluster:
 
     def _delete_unused_nodes(self) -> None:
         """Delete the nodes of earlier starts with other options, so that their pods move."""
-        from decube.parts.orchestrator.model.nodes import is_simulated
+        from decube.kube.nodes import is_simulated
 
         used = set(self.node_names)
         for node in self._list_nodes() if self.options.data_dir or self.obstacle else ():
@@ -211,7 +211,7 @@ class DevCluster:
 
 
 def _accepts_pods(node: "Node") -> bool:
-    from decube.parts.orchestrator.model.nodes import ready_condition_status
+    from decube.kube.nodes import ready_condition_status
 
     taints = {taint["key"].rpartition("/")[2] for taint in node.get("spec", {}).get("taints", ())}
     return ready_condition_status(node) == "True" and not taints & _STARTUP_TAINTS

@@ -100,7 +100,7 @@ def envtest_assets(
     """
     from decube.cli.dev.envtest_assets import write_envtest_assets
     from decube.cli.terminal.output import print_line
-    from decube.parts.orchestrator.options import ALL_CONTROLLERS, validate_controller_selection
+    from decube.orchestrator.options import ALL_CONTROLLERS, validate_controller_selection
 
     selection = (ALL_CONTROLLERS, *controller) if controllers else controller
     validate_controller_selection(selection)

@@ -10,7 +10,7 @@ from decube.client.routes import JOBS, KUBERNETES_MOUNT
 from decube.kit.errors import AlreadyExists
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.api import Container, Deployment, Service
+    from decube.kube.api import Container, Deployment, Service
 
 IMAGE: Final = "localhost/hello:1"
 _NAME: Final = "hello"

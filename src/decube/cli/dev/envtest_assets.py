@@ -16,7 +16,7 @@ from decube.kit.errors import AlreadyExists, Denied, system_reason
 from decube.kit.files import replace_file
 from decube.kit.release import user_environment
 from decube.kit.version import product_version
-from decube.parts.orchestrator.model.version import GIT_VERSION
+from decube.kube.version import GIT_VERSION
 
 _HEADER: Final = "#!/bin/sh\n# Written by `decube dev envtest-assets`.\n"
 _ETCD_HELP: Final = """\

@@ -6,9 +6,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from decube.parts.jobs.executor.main import run
-from decube.parts.jobs.executor.options import ExecutorOptions
-from decube.parts.jobs.executor.supervisor.process_tree import ProcessTree
+from decube.jobs.executor.main import run
+from decube.jobs.executor.options import ExecutorOptions
+from decube.jobs.executor.supervisor.process_tree import ProcessTree
 
 _UNPRIVILEGED_USER: Final = "nobody"
 

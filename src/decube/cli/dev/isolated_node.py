@@ -19,14 +19,10 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from decube.agent.reset import NodeResetPaths, remove_node_network, remove_pods
 from decube.cli.dev.directory import try_lock_directory
 from decube.cli.dev.processes import Child, Interrupted, Signals, block_signals
-from decube.cli.dev.real_node import (
-    NODE_NAME,
-    NODE_SOCKET,
-    RUNTIME_DIRECTORY,
-    find_other_node,
-)
+from decube.cli.dev.real_node import NODE_NAME, NODE_SOCKET, RUNTIME_DIRECTORY, find_other_node
 from decube.cli.terminal.output import log_to_stderr
 from decube.containers.cgroups import remove_container_cgroups
 from decube.containers.managed_containerd import ManagedContainerd
@@ -35,7 +31,6 @@ from decube.containers.types import CNI_CONFIG_DIRECTORY, CONTAINERD_SOCKET
 from decube.kit.errors import Conflict, DecubeError, Unavailable, system_reason
 from decube.kit.process.interpreter import python_command
 from decube.kit.process.libc import LIBC, check_libc_result
-from decube.parts.orchestrator.agent.reset import NodeResetPaths, remove_node_network, remove_pods
 
 STOP_S_MAX: Final = 30.0
 """The time for init to remove the pods in order, which also releases their host ports."""

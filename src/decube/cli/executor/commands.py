@@ -166,7 +166,7 @@ def register(
 
         decube executor register --server HOST:8080 --token TOKEN
     """
-    from decube.parts.jobs.executor.main import check_access
+    from decube.jobs.executor.main import check_access
 
     options = build_executor_options(
         {"name": name, "config": config, **_server_options(connection)}

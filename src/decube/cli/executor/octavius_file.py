@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Any, Final
 
 from decube.cli.terminal.errors import report
+from decube.jobs.executor.options import sanitize_name
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.logging import parse_go_log_level
 from decube.kit.text import read_text
-from decube.parts.jobs.executor.options import sanitize_name
 
 DEFAULT_OCTAVIUS_FILE: Final = Path("executor_config.json")
 _MEGABYTE: Final = 1 << 20

@@ -20,7 +20,7 @@ from decube.kit.imports import import_structlog
 from decube.kit.text import expand_home
 
 if TYPE_CHECKING:
-    from decube.parts.jobs.executor.options import ExecutorOptions
+    from decube.jobs.executor.options import ExecutorOptions
 
 OPTION_VARIABLES: Final = {
     "server": "DECUBE_ADDRESS",
@@ -104,7 +104,7 @@ def build_executor_options(flags: Mapping[str, Any]) -> ExecutorOptions:
     from decube.cli.executor.octavius_file import DEFAULT_OCTAVIUS_FILE, read_octavius_file
     from decube.cli.server_selection import select_local_server
     from decube.client.tokens import is_token_given
-    from decube.parts.jobs.executor.options import ClusterOptions, ExecutorOptions
+    from decube.jobs.executor.options import ClusterOptions, ExecutorOptions
 
     given = {field: value for field, value in flags.items() if value not in (None, "", {})}
     file = given.pop("config", DEFAULT_OCTAVIUS_FILE if DEFAULT_OCTAVIUS_FILE.exists() else None)
@@ -137,6 +137,6 @@ def _default_kubeconfig() -> str:
 def run_executor_until_signal(flags: Mapping[str, Any]) -> int:
     """Run an executor with the given flags until a signal stops it. Raises `DecubeError`."""
     import_structlog()
-    from decube.parts.jobs.executor.main import run
+    from decube.jobs.executor.main import run
 
     return run(build_executor_options(flags))

@@ -17,7 +17,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, NotFound
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.migrations.preview import AffectedObject
+    from decube.orchestrator.migrations.preview import AffectedObject
 
 
 def print_for_cluster(kubeconfig: Path | None, address: str, output: str) -> None:
@@ -57,7 +57,7 @@ def _installed_kubeconfig(layout: Layout) -> Path | None:
 
 
 async def _list_affected_objects(session: Session) -> "list[AffectedObject]":
-    from decube.parts.orchestrator.migrations.preview import list_affected_objects
+    from decube.orchestrator.migrations.preview import list_affected_objects
 
     return await list_affected_objects(session.api, SystemClock().now())
 
@@ -66,7 +66,7 @@ def _list_affected_roles(client: RestClient) -> "list[AffectedObject]":
     """Return what a server without the orchestrator will list as problems."""
     from decube.access.authorization import empty_selectors
     from decube.cli.access.policies import list_rbac_objects
-    from decube.parts.orchestrator.migrations.preview import AffectedObject
+    from decube.orchestrator.migrations.preview import AffectedObject
 
     texts = empty_selectors.COLLECTS_ALL_RULES, empty_selectors.EMPTY_SELECTOR_REMEDY
     return [

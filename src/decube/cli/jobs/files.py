@@ -15,12 +15,7 @@ from decube.cli.options import Output, Server
 from decube.cli.parsing.declarations import Parameter
 from decube.cli.resources import Object
 from decube.cli.terminal.errors import report, translate_file_error
-from decube.cli.terminal.output import (
-    format_size,
-    print_line,
-    print_list,
-    write_bytes,
-)
+from decube.cli.terminal.output import format_size, print_line, print_list, write_bytes
 from decube.cli.terminal.table import print_table
 from decube.client.rest import RestClient, Upload
 from decube.kit.errors import AlreadyExists, Corrupt, Invalid, NotFound, system_reason
@@ -101,7 +96,7 @@ def download(
 
 
 def _list_files(client: RestClient, run: str) -> list[Object]:
-    from decube.parts.jobs.file_names import PATH_BYTES_MAX, file_name_error
+    from decube.jobs.file_names import PATH_BYTES_MAX, file_name_error
 
     entries: list[Object] = client.call("GET", f"{RUN.path(run)}/files")["files"]
     for file in entries:
@@ -119,7 +114,7 @@ def _print_files(entries: Sequence[Object], output: str) -> None:
 
 
 def _select_files(entries: list[Object], patterns: Sequence[str], run: str) -> list[Object]:
-    from decube.parts.jobs.file_names import selects
+    from decube.jobs.file_names import selects
 
     if not entries:
         raise NotFound(f"run {run} has no files", hint=f"`decube jobs status {run}` shows the run")

@@ -24,7 +24,7 @@ from decube.cli.terminal.errors import INTERRUPTED, report
 from decube.kit.errors import Invalid, Unavailable
 
 if TYPE_CHECKING:
-    from decube.migration.options import MigrationOptions
+    from decube.store.migration.options import MigrationOptions
     from decube.store.remote import RemoteOptions
 
 app = App(name="migrate")
@@ -126,7 +126,7 @@ async def _run_migration(
     dry_run: bool,
 ) -> None:
     from decube.cli.kv.owner import with_owner_token
-    from decube.migration.migration import Migration
+    from decube.store.migration.migration import Migration
     from decube.store.remote import RemoteStore
 
     await check_reachable(stores[0], "from")

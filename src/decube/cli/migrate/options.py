@@ -17,7 +17,7 @@ from decube.kit.text import read_text
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.migration.options import MigrationOptions
+    from decube.store.migration.options import MigrationOptions
     from decube.store.remote import RemoteOptions
 
 # An outage of this length only delays a migration.
@@ -64,8 +64,8 @@ class MigrationScope:
 
     def to_migration_options(self, passwords: Mapping[str, str]) -> MigrationOptions:
         """Return the options of the migration."""
-        from decube.migration.options import MigrationOptions
-        from decube.migration.source import PrefixMapping
+        from decube.store.migration.options import MigrationOptions
+        from decube.store.migration.source import PrefixMapping
 
         to_prefix = self.prefix if self.to_prefix is None else self.to_prefix
         return MigrationOptions(

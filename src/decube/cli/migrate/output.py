@@ -93,7 +93,7 @@ async def _wait_for_enter(prompt: str) -> None:
 
 
 def _warn_about_long_revision_gap(below: int) -> None:
-    from decube.migration.preflight import REVISION_GAP_LONG, describe_revision_gap
+    from decube.store.migration.preflight import REVISION_GAP_LONG, describe_revision_gap
 
     if below > REVISION_GAP_LONG:
         report(
@@ -109,7 +109,7 @@ def _message_fields(details: dict[str, Any]) -> dict[str, str]:
     if details.get("switched"):
         state = "has taken over: only the last comparison is left"
     if details.get("below", 0) > _NOTICEABLE_REVISION_GAP:
-        from decube.migration.preflight import describe_revision_gap
+        from decube.store.migration.preflight import describe_revision_gap
 
         state += f", but its revision {describe_revision_gap(details['below'])}"
     compared = "a store was compacted before all keys were compared again"

@@ -204,7 +204,7 @@ async def read_and_apply(
 
 
 def _has_last_applied(obj: "Object") -> bool:
-    from decube.parts.orchestrator.model.metadata import LAST_APPLIED_ANNOTATION
+    from decube.kube.metadata import LAST_APPLIED_ANNOTATION
 
     annotations = obj["metadata"].get("annotations")
     return isinstance(annotations, dict) and LAST_APPLIED_ANNOTATION in annotations
@@ -266,7 +266,7 @@ async def _wait_until_established(api: "KubernetesClient", crd: Manifest) -> Non
     """Wait until the server serves a CRD. Raises `NotFound` if it was rejected."""
     import asyncio
 
-    from decube.parts.orchestrator.model.conditions import is_condition_true
+    from decube.kube.conditions import is_condition_true
 
     for _ in range(round(_ESTABLISHED_S_MAX / _POLL_S)):
         status = (await api.call("GET", crd.path)).get("status", {})
@@ -294,7 +294,7 @@ def _describe_job_result(old: "Object | None", new: "Object") -> str:
 
 def comparable_json(obj: "Object") -> str:
     """Encode an object without the server's metadata. Keys are sorted, as their order varies."""
-    from decube.parts.orchestrator.model.metadata import LAST_APPLIED_ANNOTATION
+    from decube.kube.metadata import LAST_APPLIED_ANNOTATION
 
     server_set = ("managedFields", "resourceVersion", "generation", "uid", "creationTimestamp")
     metadata = {name: value for name, value in obj["metadata"].items() if name not in server_set}

@@ -81,7 +81,7 @@ async def _read_events_of(session: Session, obj: "Object") -> "ObjectTable":
 
 
 def _print_description(obj: "Object", events: "ObjectTable | None") -> None:
-    from decube.parts.orchestrator.model.metadata import LAST_APPLIED_ANNOTATION
+    from decube.kube.metadata import LAST_APPLIED_ANNOTATION
 
     metadata = {name: value for name, value in obj["metadata"].items() if name not in _HIDDEN}
     annotations = dict(metadata.pop("annotations", {}))

@@ -30,7 +30,7 @@ from decube.kit.text import count_of, join_abbreviated
 if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ApiResource
     from decube.client.kubernetes.reconnection import Reconnector
-    from decube.parts.orchestrator.model.api import Pod
+    from decube.kube.api import Pod
 
 app = App(name="drain")
 _TIMEOUT_S: Final = 600.0
@@ -192,12 +192,8 @@ def plan_drain(
     pods: Sequence["Pod"], options: DrainOptions, *, is_cordoned: bool = False
 ) -> list["Pod"]:
     """Return the pods to evict. Raises `Invalid` if some need an option that was not given."""
-    from decube.parts.orchestrator.model.metadata import annotations_of, controller_of, name_of
-    from decube.parts.orchestrator.model.pods import (
-        MIRROR_ANNOTATION,
-        has_no_containers,
-        is_terminal,
-    )
+    from decube.kube.metadata import annotations_of, controller_of, name_of
+    from decube.kube.pods import MIRROR_ANNOTATION, has_no_containers, is_terminal
 
     evicted, blocked = [], dict[str, list[str]]()
     for pod in pods:

@@ -25,7 +25,7 @@ from decube.kit.tasks import run_all
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-    from decube.parts.orchestrator.model.api import Pod
+    from decube.kube.api import Pod
 
 app = App(name="logs")
 _SELECTOR_TAIL_LINES: Final = 10
@@ -138,7 +138,7 @@ async def _find_pods(
 
 
 def _container_names(pod: "Pod", requested: str, *, is_all: bool) -> list[str]:
-    from decube.parts.orchestrator.model.pods import all_containers
+    from decube.kube.pods import all_containers
 
     if is_all:
         return [container["name"] for container in all_containers(pod["spec"])]

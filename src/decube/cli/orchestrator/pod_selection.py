@@ -9,7 +9,7 @@ from decube.kit.errors import Invalid, NotFound
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.resource import Object
-    from decube.parts.orchestrator.model.api import Pod
+    from decube.kube.api import Pod
 
 PodReference = Annotated[
     str, Parameter(help="A pod's name, or TYPE/NAME for one of its pods, like deploy/web.")
@@ -59,8 +59,8 @@ async def select_pods(session: Session, reference: str) -> SelectedPods:
 
 async def list_pods(session: Session, selector: str) -> "list[Pod]":
     """Return the pods of the namespace that match a label selector, without records."""
-    from decube.parts.orchestrator.model.kinds import PODS
-    from decube.parts.orchestrator.model.pods import has_no_containers
+    from decube.kube.kinds import PODS
+    from decube.kube.pods import has_no_containers
 
     pods, _ = await session.api.list(PODS, {"labelSelector": selector}, session.namespace)
     return [pod for pod in pods if not has_no_containers(pod)]
@@ -83,8 +83,8 @@ def _pod_selector(obj: "Object", reference: str) -> str:
 
 def _most_useful_first(pods: "list[Pod]") -> "list[Pod]":
     """Sort pods like `podutils.ByLogging`: ready ones, then those that run or have run."""
-    from decube.parts.orchestrator.model.metadata import is_terminating
-    from decube.parts.orchestrator.model.pods import is_ready, phase_of
+    from decube.kube.metadata import is_terminating
+    from decube.kube.pods import is_ready, phase_of
 
     def usefulness(pod: "Pod") -> tuple[bool, bool, bool, bool, str]:
         phase, created = phase_of(pod), pod["metadata"].get("creationTimestamp") or ""
@@ -101,8 +101,8 @@ def _most_useful_first(pods: "list[Pod]") -> "list[Pod]":
 
 def select_container(pod: "Pod", requested: str) -> str:
     """Return the requested container, or the default one with a note. Raises `Invalid`."""
-    from decube.parts.orchestrator.model.metadata import annotations_of, name_of
-    from decube.parts.orchestrator.model.pods import all_containers
+    from decube.kube.metadata import annotations_of, name_of
+    from decube.kube.pods import all_containers
 
     names = [container["name"] for container in all_containers(pod["spec"])]
     if not pod["spec"].get("containers"):
@@ -123,8 +123,8 @@ def select_container(pod: "Pod", requested: str) -> str:
 
 def require_running(pod: "Pod") -> None:
     """Raise `Invalid` unless a pod is in the phase `Running`."""
-    from decube.parts.orchestrator.model.metadata import name_of, namespace_of
-    from decube.parts.orchestrator.model.pods import phase_of
+    from decube.kube.metadata import name_of, namespace_of
+    from decube.kube.pods import phase_of
 
     if (phase := phase_of(pod)) != "Running":
         raise Invalid(

@@ -23,7 +23,7 @@ from decube.kit.tasks import cancel_and_wait, wait_for_any
 if TYPE_CHECKING:
     from decube.client.kubernetes.pod_streams import PortForwarder
     from decube.client.kubernetes.resource import Object
-    from decube.parts.orchestrator.model.api import Pod
+    from decube.kube.api import Pod
 
 app = App(name="port-forward")
 _MAPPING: Final = re.compile(r"(?:(?P<local>[0-9]{0,5}):)?(?P<remote>[a-z0-9][a-z0-9-]{0,62})")
@@ -215,9 +215,9 @@ async def _wait_until_ended(session: Session, pod: "Pod") -> None:
 
     It polls, because a user who may forward ports does not need the permission to watch pods.
     """
-    from decube.parts.orchestrator.model.kinds import PODS
-    from decube.parts.orchestrator.model.metadata import key_of, uid_of
-    from decube.parts.orchestrator.model.pods import is_terminal
+    from decube.kube.kinds import PODS
+    from decube.kube.metadata import key_of, uid_of
+    from decube.kube.pods import is_terminal
 
     while True:
         await asyncio.sleep(_POD_CHECK_INTERVAL_S)

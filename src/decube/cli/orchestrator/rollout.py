@@ -24,7 +24,7 @@ from decube.kit.errors import Invalid, NotFound, Unavailable
 if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ApiResource
     from decube.client.kubernetes.resource import Object
-    from decube.parts.orchestrator.model.api import PodTemplateSpec
+    from decube.kube.api import PodTemplateSpec
 
 app = App(name="rollout", help="Watch, restart and undo rollouts.")
 _TIMEOUT_S: Final = 600.0
@@ -294,7 +294,7 @@ class Revision(NamedTuple):
 async def read_revisions(session: Session, obj: "Object") -> list[Revision]:
     """Return a workload's revisions from its ReplicaSets or ControllerRevisions, oldest first."""
     from decube.client.kubernetes.resource import Resource
-    from decube.parts.orchestrator.model.metadata import controller_of
+    from decube.kube.metadata import controller_of
 
     is_deployment = obj["kind"] == "Deployment"
     resource = Resource("apps/v1", "replicasets" if is_deployment else "controllerrevisions")
@@ -336,7 +336,7 @@ def _find_revision_before_template(revisions: list[Revision]) -> Revision:
 
 
 def _revision_from_replica_set(deployment: "Object", obj: "Object") -> Revision | None:
-    from decube.parts.orchestrator.model.workloads import (
+    from decube.kube.workloads import (
         REVISION_ANNOTATION,
         TEMPLATE_HASH_LABEL,
         UNVERSIONED_ANNOTATIONS,

@@ -12,7 +12,7 @@ from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.api import Container, Deployment, EnvVar, Pod, Service
+    from decube.kube.api import Container, Deployment, EnvVar, Pod, Service
 
 app = App(name="run")
 _NAME_MAX: Final = 63

@@ -24,8 +24,8 @@ from decube.kit.errors import AlreadyExists, Invalid, Unavailable
 from decube.kit.process.interpreter import python_command
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.simulation.capacity_planning import SimulationResult
-    from decube.parts.orchestrator.simulation.nodes import SimulatedNodeTemplate
+    from decube.agent.simulation.capacity_planning import SimulationResult
+    from decube.agent.simulation.nodes import SimulatedNodeTemplate
 
 app = App(name="simulate", help="Try the orchestrator without machines.")
 _ANY_PORT: Final = "127.0.0.1:0"
@@ -49,11 +49,7 @@ class NodeSize:
 
     def validated(self, count: int, name: str = "simulated") -> "SimulatedNodeTemplate":
         """Validate the capacity and node count, and return a node template. Raises `Invalid`."""
-        from decube.parts.orchestrator.simulation.nodes import (
-            NODES_MAX,
-            PODS_MAX,
-            SimulatedNodeTemplate,
-        )
+        from decube.agent.simulation.nodes import NODES_MAX, PODS_MAX, SimulatedNodeTemplate
 
         for option, value, limit in (
             ("count", count, NODES_MAX),
@@ -97,7 +93,7 @@ def nodes(
         decube simulate nodes
         decube simulate nodes --count 1000 --cpus 32
     """
-    from decube.parts.orchestrator.simulation.cluster import run_simulated_nodes
+    from decube.agent.simulation.cluster import run_simulated_nodes
 
     log_to_stderr()
     node_shape = shape.validated(count, name)
@@ -227,13 +223,13 @@ async def _run_simulation(
     objects: list[tuple[str, dict[str, Any]]],
     registered: Callable[[int], None],
 ) -> "SimulationResult":
-    from decube.client.kubernetes.client import KubernetesClient
-    from decube.client.kubernetes.discovery import discover_resources
-    from decube.client.kubernetes.kubeconfig import load_client_config
-    from decube.parts.orchestrator.simulation.capacity_planning import (
+    from decube.agent.simulation.capacity_planning import (
         run_simulation,
         wait_for_default_service_account,
     )
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.discovery import discover_resources
+    from decube.client.kubernetes.kubeconfig import load_client_config
 
     api = KubernetesClient(load_client_config(kubeconfig))
     await wait_for_default_service_account(api)

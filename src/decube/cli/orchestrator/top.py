@@ -168,7 +168,7 @@ def node_row(usage: Usage, allocatable: Mapping[str, str]) -> tuple[str, ...]:
 
 
 def _parse_nano_quantity(quantity: str) -> int:
-    from decube.parts.orchestrator.model.quantities import parse_quantity
+    from decube.kube.quantities import parse_quantity
 
     return parse_quantity(quantity).nano
 

@@ -4,9 +4,9 @@ from typing import Final, NamedTuple
 
 from decube.client.kubernetes.client import KubernetesClient
 from decube.kit.errors import Conflict, Invalid, NotFound
-from decube.parts.orchestrator.model.api import PersistentVolume
-from decube.parts.orchestrator.model.kinds import NODES, PERSISTENT_VOLUMES
-from decube.parts.orchestrator.model.local_volumes import (
+from decube.kube.api import PersistentVolume
+from decube.kube.kinds import NODES, PERSISTENT_VOLUMES
+from decube.kube.local_volumes import (
     OnDiskVolumeRecord,
     VolumeDirectoryState,
     is_local_path_volume,
@@ -18,7 +18,7 @@ from decube.parts.orchestrator.model.local_volumes import (
     to_on_disk_volume_record,
     volume_directory_state,
 )
-from decube.parts.orchestrator.model.metadata import name_of
+from decube.kube.metadata import name_of
 
 _UNKNOWN_SIZE: Final = "1Gi"
 """Local volumes have no quota, so the size only informs."""

@@ -14,11 +14,7 @@ from decube.kit.errors import Conflict, Invalid, NotFound
 if TYPE_CHECKING:
     from decube.cli.orchestrator.volume_inventory import LocalVolume
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.parts.orchestrator.model.api import (
-        ObjectReference,
-        PersistentVolume,
-        PersistentVolumeClaim,
-    )
+    from decube.kube.api import ObjectReference, PersistentVolume, PersistentVolumeClaim
 
 Name = Annotated[str, Parameter(help="The volume, as `decube volumes list` shows it.")]
 OnNode = Annotated[str, Parameter(help="The node, if several have a directory with this name.")]
@@ -115,7 +111,7 @@ def remove(
         decube volumes remove pvc-0a1b2c3d
     """
     from decube.cli.orchestrator.volume_inventory import find_volume
-    from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUMES
+    from decube.kube.kinds import PERSISTENT_VOLUMES
 
     local = cluster.run(lambda session: find_volume(session.api, name, node))
     _require_unbound(local)
@@ -152,8 +148,8 @@ def recreate(name: Name, *, cluster: Cluster = Cluster(), output: Output = "tabl
         decube volumes recreate pvc-0a1b2c3d
     """
     from decube.cli.orchestrator.volume_inventory import find_volume
-    from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUMES
-    from decube.parts.orchestrator.model.local_volumes import STATE, VolumeDirectoryState
+    from decube.kube.kinds import PERSISTENT_VOLUMES
+    from decube.kube.local_volumes import STATE, VolumeDirectoryState
 
     async def work(session: Session) -> None:
         local = await find_volume(session.api, name)
@@ -176,7 +172,7 @@ async def _bind_volume_to_claim(
     api: "KubernetesClient", local: "LocalVolume", namespace: str, name: str
 ) -> None:
     """Pre-bind a volume to a claim, and create the claim. Both steps are idempotent."""
-    from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES
+    from decube.kube.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES
 
     volume = local.volume or local.to_persistent_volume("Retain")
     claim = _build_claim_for_volume(volume, name)

@@ -73,8 +73,8 @@ def read_pods(file: Path, *, for_apply: bool = False) -> list[PodFromFile]:
 
 def validate_pod(pod: Pod) -> None:
     """Validate a pod as the server would. Raises `Invalid`."""
+    from decube.api.pods import types as model
     from decube.model.metadata import ObjectMeta
-    from decube.parts.pods import types as model
 
     model.validate_pod(
         model.Pod(

@@ -96,7 +96,7 @@ def _validate_log_location(settings: JobsSettings) -> None:
 def _validate_snapshot_settings(settings: SnapshotSettings) -> None:
     """Validate the snapshot location and keys, which needs the snapshots part."""
     if settings.has_location_or_keys:
-        from decube.parts.snapshots.locations import open_configured_location
+        from decube.snapshots.locations import open_configured_location
 
         open_configured_location(settings, Path())
 

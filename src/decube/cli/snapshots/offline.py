@@ -20,16 +20,9 @@ from decube.cli.snapshots.recovery import (
 )
 from decube.cli.snapshots.secret import RestoreSecret
 from decube.cli.terminal.errors import report as write_message
-from decube.kit.errors import (
-    Corrupt,
-    DecubeError,
-    Invalid,
-    NotFound,
-    Unavailable,
-    system_reason,
-)
+from decube.kit.errors import Corrupt, DecubeError, Invalid, NotFound, Unavailable, system_reason
 from decube.model.timestamps import rfc3339_micro
-from decube.parts.snapshots.offline import consume_in_thread, find_snapshots, open_snapshot
+from decube.snapshots.offline import consume_in_thread, find_snapshots, open_snapshot
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
@@ -39,9 +32,9 @@ if TYPE_CHECKING:
     from decube.cli.options import Server
     from decube.cli.snapshots.options import OfflineOptions
     from decube.cli.terminal.progress import ProgressCallback
-    from decube.parts.snapshots.locations import SnapshotIndex
-    from decube.parts.snapshots.manifest import Manifest
-    from decube.parts.snapshots.offline import OpenSnapshot
+    from decube.snapshots.locations import SnapshotIndex
+    from decube.snapshots.manifest import Manifest
+    from decube.snapshots.offline import OpenSnapshot
     from decube.store.embedded import ReplayLog, RestoredStore
     from decube.store.remote import RemoteStore
 

@@ -35,8 +35,8 @@ if TYPE_CHECKING:
     from decube.cli.snapshots.options import OfflineOptions
     from decube.kit.crypto.encryption import Encryption
     from decube.model.recovery import RecoveryPlan, Rows
-    from decube.parts.snapshots.locations import SnapshotIndex
-    from decube.parts.snapshots.manifest import Manifest
+    from decube.snapshots.locations import SnapshotIndex
+    from decube.snapshots.manifest import Manifest
     from decube.store.embedded import EmbeddedStore
     from decube.store.embedded.wal import LogEntry
     from decube.store.protocol import Store

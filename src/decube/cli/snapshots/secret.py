@@ -46,8 +46,8 @@ if TYPE_CHECKING:
     from decube.cli.snapshots.directories import RestoreTarget
     from decube.cli.snapshots.options import OfflineOptions
     from decube.keyring.values import EncryptedValue
-    from decube.parts.snapshots.manifest import Manifest
-    from decube.parts.snapshots.offline import OpenSnapshot
+    from decube.snapshots.manifest import Manifest
+    from decube.snapshots.offline import OpenSnapshot
     from decube.store.protocol import Store
 
 _KEY_FILES: Final = (sources.SECRET_FILE, sources.IDENTITY_FILE, sources.JOBS_FILE)

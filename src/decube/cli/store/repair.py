@@ -10,6 +10,13 @@ import msgspec
 from decube.access.authentication.bearer_tokens.types import TOKENS
 from decube.access.authentication.signed_tokens.keys import SIGNING_KEYS
 from decube.access.authorization.kinds import RBAC_KINDS
+from decube.api.leases.service import LEASES
+from decube.apiserver.identity.revocations import REVOCATIONS
+from decube.jobs.compat.octavius.registrations import OCTAVIUS_EXECUTORS
+from decube.jobs.definitions.service import JOBS
+from decube.jobs.runs.dispatch.sessions import EXECUTORS
+from decube.jobs.runs.storage import FINISHED_RUNS, RUNS
+from decube.jobs.schedules.types import SCHEDULES
 from decube.keyring import row as keyring
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict, Unavailable, system_reason
@@ -20,14 +27,7 @@ from decube.model.recovery import TIMELINE_KEY, Timeline
 from decube.model.reserved_keys import SERVER_SECRETS
 from decube.model.timestamps import rfc3339
 from decube.objects.kind import ROOT
-from decube.parts.jobs.compat.octavius.registrations import OCTAVIUS_EXECUTORS
-from decube.parts.jobs.definitions.service import JOBS
-from decube.parts.jobs.runs.dispatch.sessions import EXECUTORS
-from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS
-from decube.parts.jobs.schedules.types import SCHEDULES
-from decube.parts.leases.service import LEASES
-from decube.parts.orchestrator.identity.revocations import REVOCATIONS
-from decube.parts.orchestrator.registry.reservations import find_leaked_ip_and_port_allocations
+from decube.registry.reservations import find_leaked_ip_and_port_allocations
 from decube.store.pages import read_all
 from decube.store.types import Delete, KeyRange, Put, Txn, has_revision
 

@@ -100,7 +100,7 @@ async def _apply_team(
 ) -> None:
     from decube.cli.teams import review
     from decube.cli.teams.objects import POD_SECURITY, plan_team, wait_until_quota_is_enforced
-    from decube.parts.orchestrator.model.kinds import RESOURCE_QUOTAS
+    from decube.kube.kinds import RESOURCE_QUOTAS
 
     api = session.api
     team, objects = await plan_team(api, change)
@@ -143,9 +143,9 @@ def list_teams(*, cluster: Cluster = Cluster(), output: Output = "table") -> Non
 
         decube teams list
     """
-    from decube.parts.orchestrator.model.kinds import NAMESPACES, RESOURCE_QUOTAS
-    from decube.parts.orchestrator.model.metadata import namespace_of
-    from decube.parts.orchestrator.teams.policy import TEAM_LABEL, team_of
+    from decube.kube.kinds import NAMESPACES, RESOURCE_QUOTAS
+    from decube.kube.metadata import namespace_of
+    from decube.kube.teams.policy import TEAM_LABEL, team_of
 
     async def work(session: Session) -> list[dict[str, Any]]:
         namespaces, _ = await session.api.list(NAMESPACES, {"labelSelector": TEAM_LABEL})

@@ -61,7 +61,7 @@ class Limits:
 
 
 def _parse_limit(option: str, text: str) -> str:
-    from decube.parts.orchestrator.model.quantities import parse_quantity
+    from decube.kube.quantities import parse_quantity
 
     _, default, minimum = _LIMITS[option]
     name = option.replace("_", "-")
@@ -84,7 +84,7 @@ def quota_spec(given: Mapping[str, str], stored: Mapping[str, str]) -> dict[str,
 
 def limit_range_spec(hard: Mapping[str, str]) -> dict[str, Any]:
     """Return the defaults without which a quota rejects containers that state no resources."""
-    from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
+    from decube.kube.quantities import Quantity, parse_quantity
 
     def share(option: str, at_most: str, divisor: int = 4) -> str:
         """Return a default that leaves room for several containers in a small quota."""

@@ -7,17 +7,17 @@ from decube.cli.orchestrator.apply import describe_apply_result, get_or_none
 from decube.cli.teams import limits
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict, Invalid, Unavailable
-from decube.parts.orchestrator.model import kinds
-from decube.parts.orchestrator.model.metadata import annotations_of, is_terminating, labels_of
-from decube.parts.orchestrator.model.resource_lists import OBJECT_BYTES
-from decube.parts.orchestrator.teams.policy import TEAM_LABEL, Team, annotation_key, parse_team
-from decube.parts.orchestrator.validation.formats import dns_label_error
+from decube.kube import kinds
+from decube.kube.metadata import annotations_of, is_terminating, labels_of
+from decube.kube.resource_lists import OBJECT_BYTES
+from decube.kube.teams.policy import TEAM_LABEL, Team, annotation_key, parse_team
+from decube.kube.validation.formats import dns_label_error
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.resource import Object
-    from decube.parts.orchestrator.model.api import ResourceQuota
-    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.kube.api import ResourceQuota
+    from decube.kube.kinds import ResourceKind
 
 POD_SECURITY: Final = "pod-security.kubernetes.io/enforce"
 _RBAC: Final = "rbac.authorization.k8s.io"

@@ -4,20 +4,18 @@ import sys
 from collections.abc import AsyncIterator, Iterator
 from typing import TYPE_CHECKING
 
-from decube.parts.orchestrator.model import kinds
-from decube.parts.orchestrator.model.metadata import controller_of, name_of
-from decube.parts.orchestrator.model.pods import has_no_containers, is_terminal
-from decube.parts.orchestrator.model.quantities import parse_quantity
-from decube.parts.orchestrator.registry.admission.plugins.pod_security_standards import (
-    find_pod_security_violations,
-)
-from decube.parts.orchestrator.teams.ingresses import find_ingress_violations
-from decube.parts.orchestrator.teams.pods import find_pod_violations
-from decube.parts.orchestrator.teams.policy import Team
+from decube.kube import kinds
+from decube.kube.metadata import controller_of, name_of
+from decube.kube.pods import has_no_containers, is_terminal
+from decube.kube.quantities import parse_quantity
+from decube.kube.teams.ingresses import find_ingress_violations
+from decube.kube.teams.pods import find_pod_violations
+from decube.kube.teams.policy import Team
+from decube.registry.admission.plugins.pod_security_standards import find_pod_security_violations
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.parts.orchestrator.model.api import ResourceQuota
+    from decube.kube.api import ResourceQuota
 
 
 async def find_existing_violations(

@@ -12,8 +12,8 @@ from string import Template
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.ids import RandomIds
-from decube.parts.web.files import frame, is_complete, start_modules, style, version
 from decube.serving.rest.responses import Header, Response
+from decube.web.files import frame, is_complete, start_modules, style, version
 
 if TYPE_CHECKING:
     from decube.serving.node_info import NodeInfo

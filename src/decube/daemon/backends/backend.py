@@ -20,15 +20,15 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.access.server_secrets import ServerSecrets
+    from decube.api.replication.membership import Membership
     from decube.daemon.backends.core_logs import CoreLogRelay
     from decube.daemon.data_directory import DataDirectory
     from decube.daemon.listeners import Listeners
+    from decube.daemon.maintenance.tasks.store_alarms import StoreErrors
     from decube.daemon.metrics import Statistics
     from decube.daemon.node_state import NodeState
-    from decube.parts.maintenance.tasks.store_alarms import StoreErrors
-    from decube.parts.replication.membership import Membership
-    from decube.parts.snapshots.dependencies import Restore
     from decube.serving.part import Task
+    from decube.snapshots.dependencies import Restore
     from decube.store.embedded import EmbeddedStore
     from decube.store.protocol import MaintainedStore
     from decube.store.remote.store import RemoteStore

@@ -22,13 +22,13 @@ from decube.daemon.backends.cluster_store import ClusterStore
 from decube.daemon.backends.local_member import LocalMember, find_local_member
 from decube.daemon.backends.stores import has_log_segments
 from decube.daemon.cluster_metrics import ClusterMetrics
+from decube.etcd_clusters.manager import Manager, ManagerDependencies
+from decube.etcd_clusters.pki.certificates import files_of
 from decube.kit import logging
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.supervision import run_supervised
-from decube.parts.etcd_clusters.manager import Manager, ManagerDependencies
-from decube.parts.etcd_clusters.pki.certificates import files_of
 from decube.store.remote import Credentials, RemoteOptions, RemoteStore, TlsOptions
 from decube.store.types import KeyRange, RangeRequest
 
@@ -39,8 +39,8 @@ if TYPE_CHECKING:
 
     from decube.config.settings import Settings
     from decube.daemon.node_state import NodeState
-    from decube.parts.etcd_clusters.etcd_api.gateway import ClientTls
-    from decube.parts.etcd_clusters.options import ManagerOptions
+    from decube.etcd_clusters.etcd_api.gateway import ClientTls
+    from decube.etcd_clusters.options import ManagerOptions
     from decube.store.protocol import Store
 
 _log = structlog.get_logger("decube.daemon")

@@ -8,34 +8,31 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import structlog
 
-from decube.config.cluster_paths import (
-    CLUSTER_DIRECTORY,
-    SERVER_MANAGER_DIRECTORY,
-)
+from decube.config.cluster_paths import CLUSTER_DIRECTORY, SERVER_MANAGER_DIRECTORY
 from decube.config.clusters import gossip_address, member_listen_address, uses_derived_certificates
 from decube.config.listeners import ListenerName, listener_tls_settings
-from decube.keyring.secret_file import CONFIRM_HINT
-from decube.keyring.sources import configured_secrets
-from decube.kit.durations import Duration
-from decube.kit.errors import Invalid
-from decube.kit.net.addresses import Address, strip_port
-from decube.parts.etcd_clusters.backups.locations import open_backups
-from decube.parts.etcd_clusters.backups.settings import BackupSettings
-from decube.parts.etcd_clusters.discovery.discovery import open_discovery
-from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
-from decube.parts.etcd_clusters.etcd_api.client import EtcdGatewayClient, EtcdUser
-from decube.parts.etcd_clusters.etcd_api.gateway import ClientTls, Gateway
-from decube.parts.etcd_clusters.manager import ManagerDependencies
-from decube.parts.etcd_clusters.options import CaOptions, ManagerOptions
-from decube.parts.etcd_clusters.peers.gossip import GossipOptions
-from decube.parts.etcd_clusters.peers.gossip_keys import derive_gossip_key
-from decube.parts.etcd_clusters.pki.certificates import (
+from decube.etcd_clusters.backups.locations import open_backups
+from decube.etcd_clusters.backups.settings import BackupSettings
+from decube.etcd_clusters.discovery.discovery import open_discovery
+from decube.etcd_clusters.discovery.settings import DiscoverySettings
+from decube.etcd_clusters.etcd_api.client import EtcdGatewayClient, EtcdUser
+from decube.etcd_clusters.etcd_api.gateway import ClientTls, Gateway
+from decube.etcd_clusters.manager import ManagerDependencies
+from decube.etcd_clusters.options import CaOptions, ManagerOptions
+from decube.etcd_clusters.peers.gossip import GossipOptions
+from decube.etcd_clusters.peers.gossip_keys import derive_gossip_key
+from decube.etcd_clusters.pki.certificates import (
     MemberTls,
     derive_authority,
     tls_next_to,
     trusts_secret,
 )
-from decube.parts.etcd_clusters.process.options import MemberOptions, TlsFiles, Tuning
+from decube.etcd_clusters.process.options import MemberOptions, TlsFiles, Tuning
+from decube.keyring.secret_file import CONFIRM_HINT
+from decube.keyring.sources import configured_secrets
+from decube.kit.durations import Duration
+from decube.kit.errors import Invalid
+from decube.kit.net.addresses import Address, strip_port
 
 if TYPE_CHECKING:
     from decube.config.listeners import ListenerName

@@ -1,6 +1,6 @@
 """The client of the backend `cluster`, which holds requests while etcd's leadership is transferred.
 
-`parts/etcd_clusters/leader_transfer.py` announces a transfer, and gives the reason.
+`etcd_clusters/leader_transfer.py` announces a transfer, and gives the reason.
 Only changes of its key count, and only briefly, so a key that a dead manager left is harmless.
 """
 
@@ -10,8 +10,8 @@ import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from decube.etcd_clusters.etcd_api.shared_keys import LEADER_TRANSFER
 from decube.kit.errors import DecubeError
-from decube.parts.etcd_clusters.etcd_api.shared_keys import LEADER_TRANSFER
 from decube.store.remote import RemoteStore
 from decube.store.types import KeyRange, WatchRequest
 

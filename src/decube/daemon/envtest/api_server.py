@@ -11,6 +11,9 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.access.control import AccessControl
+from decube.apiserver.http.limits import CONNECTION_LIMITS
+from decube.apiserver.identity.files import ClusterSecretAndCa, derive_cluster_ca
+from decube.apiserver.identity.token_key import ISSUER, TokenSigningKey
 from decube.client.destination import ServerAddress
 from decube.config.listeners import ConfiguredFile, ListenerTls
 from decube.config.sections.access import AccessSettings
@@ -26,12 +29,9 @@ from decube.kit.supervision import run_supervised
 from decube.kit.tasks import cancel_and_wait
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 from decube.objects.codec import UnreadableRows
-from decube.parts.orchestrator.apiserver.http.limits import CONNECTION_LIMITS
-from decube.parts.orchestrator.identity.files import ClusterSecretAndCa, derive_cluster_ca
-from decube.parts.orchestrator.identity.token_key import ISSUER, TokenSigningKey
-from decube.parts.orchestrator.options import ControlPlaneOptions, validate_controller_selection
-from decube.parts.orchestrator.part import KubernetesControlPlanePart
-from decube.parts.orchestrator.registry.networks import store_cluster_networks_if_absent
+from decube.orchestrator.options import ControlPlaneOptions, validate_controller_selection
+from decube.orchestrator.part import KubernetesControlPlanePart
+from decube.registry.networks import store_cluster_networks_if_absent
 from decube.serving.certificate import ServerCertificate
 from decube.serving.part import Task
 from decube.serving.rest.streams import Drain

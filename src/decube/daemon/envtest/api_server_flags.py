@@ -9,10 +9,7 @@ import msgspec
 
 from decube.kit.errors import Invalid
 from decube.model.cluster_networks import read_service_network
-from decube.parts.orchestrator.registry.admission.plugin_names import (
-    AdmissionPluginName,
-    DisabledPlugins,
-)
+from decube.registry.admission.plugin_names import AdmissionPluginName, DisabledPlugins
 
 if TYPE_CHECKING:
     from decube.daemon.envtest.flags import Flags

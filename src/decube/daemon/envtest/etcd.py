@@ -75,9 +75,7 @@ async def _serve_store(
         resources.push_async_callback((await store.serve_etcd(port)).stop, 0.0)
         # The etcd port needs no Python, so envtest starts kube-apiserver meanwhile.
         _import_api_server()
-        from decube.parts.maintenance.tasks.history_compaction import (  # noqa: PLC0415 - see above
-            HistoryCompaction,
-        )
+        from decube.daemon.maintenance.tasks.history_compaction import HistoryCompaction  # noqa: PLC0415 - see above
 
         tasks = await resources.enter_async_context(asyncio.TaskGroup())
         tasks.create_task(HistoryCompaction(store, _COMPACTION_INTERVAL_S).run(), name="compaction")

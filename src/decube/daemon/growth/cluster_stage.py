@@ -11,14 +11,14 @@ from decube.daemon.growth.member import peer_url, plan_own_member
 from decube.daemon.growth.registry import THIRD_NEEDED
 from decube.daemon.growth.removal import remove_member_and_server
 from decube.daemon.health.server import HealthSocket
+from decube.etcd_clusters.api.routes import change_route
+from decube.etcd_clusters.types import ChangePlan, ReplaceRequest, ResizeRequest
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Conflict, DecubeError
 from decube.kit.net.addresses import Address
 from decube.kit.process.service_manager import notify_systemd
 from decube.kit.tasks import cancel_and_wait
 from decube.model.joining import MEMBERS_MIN
-from decube.parts.etcd_clusters.api.routes import change_route
-from decube.parts.etcd_clusters.types import ChangePlan, ReplaceRequest, ResizeRequest
 
 if TYPE_CHECKING:
     from contextlib import AsyncExitStack
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from decube.daemon.growth.registry import ServerRegistry
     from decube.daemon.node_state import NodeState
-    from decube.parts.etcd_clusters.manager import Manager
+    from decube.etcd_clusters.manager import Manager
     from decube.store.remote import RemoteStore
 
 _POLL_S: Final = 2.0

@@ -21,12 +21,19 @@ import structlog
 
 from decube.access.server_secrets import ServerSecrets
 from decube.access.state import KEPT_FILE as KEPT_ACCESS_FILE
-from decube.config.cluster_paths import (
-    CLUSTER_DIRECTORY,
-)
+from decube.config.cluster_paths import CLUSTER_DIRECTORY
 from decube.daemon.backends.stores import open_embedded
 from decube.daemon.growth.member import plan_own_member
 from decube.daemon.recovery.server import PENDING_FILE
+from decube.etcd_clusters.backups.restore_tool import RestoreTool
+from decube.etcd_clusters.bootstrap.backup_restorer import new_token
+from decube.etcd_clusters.machine.binaries import EtcdBinaries
+from decube.etcd_clusters.machine.disk import MEMBER
+from decube.etcd_clusters.pki.renewal import CertificateRenewer
+from decube.etcd_clusters.process.binary import Version
+from decube.etcd_clusters.process.etcd_process import LOG_FILE, EtcdProcess
+from decube.etcd_clusters.process.flags import command_line
+from decube.etcd_clusters.process.log_forwarder import LogForwarder
 from decube.installation.server_list import EMBEDDED_DIRECTORY
 from decube.keyring.service import KEPT_FILE as KEPT_KEYRING_FILE
 from decube.kit.clock import SystemClock
@@ -38,15 +45,6 @@ from decube.kit.grpc.transport import Call, ConnectOptions, Transport
 from decube.kit.net.addresses import parse_address
 from decube.model.recovery import TIMELINE_KEY, read_timeline
 from decube.model.reserved_keys import SECRET_HEADER, SECRETS_BY_STRENGTH
-from decube.parts.etcd_clusters.backups.restore_tool import RestoreTool
-from decube.parts.etcd_clusters.bootstrap.backup_restorer import new_token
-from decube.parts.etcd_clusters.machine.binaries import EtcdBinaries
-from decube.parts.etcd_clusters.machine.disk import MEMBER
-from decube.parts.etcd_clusters.pki.renewal import CertificateRenewer
-from decube.parts.etcd_clusters.process.binary import Version
-from decube.parts.etcd_clusters.process.etcd_process import LOG_FILE, EtcdProcess
-from decube.parts.etcd_clusters.process.flags import command_line
-from decube.parts.etcd_clusters.process.log_forwarder import LogForwarder
 from decube.store.embedded import EtcdListenerOptions
 from decube.store.types import KeyRange, Put, RangeRequest, Txn
 
@@ -56,8 +54,8 @@ if TYPE_CHECKING:
     from decube.config.settings import Settings
     from decube.daemon.backends.cluster import MemberPlan
     from decube.daemon.growth.registry import ServerRegistry
-    from decube.parts.etcd_clusters.etcd_api.messages import StatusResponse
-    from decube.parts.etcd_clusters.process.binary import EtcdBinary
+    from decube.etcd_clusters.etcd_api.messages import StatusResponse
+    from decube.etcd_clusters.process.binary import EtcdBinary
     from decube.store.embedded import EmbeddedStore
 
 _WORK_DIRECTORY: Final = f"{CLUSTER_DIRECTORY}/conversion"

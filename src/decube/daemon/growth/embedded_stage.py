@@ -12,34 +12,22 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.config.cluster_paths import (
-    SERVER_MANAGER_DIRECTORY,
-)
+from decube.config.cluster_paths import SERVER_MANAGER_DIRECTORY
 from decube.config.clusters import gossip_address
 from decube.daemon.growth.conversion import etcd_problem, prepare_conversion
-from decube.daemon.growth.member import (
-    cluster_size,
-    peer_address,
-    peer_url,
-    plan_own_member,
-)
+from decube.daemon.growth.member import cluster_size, peer_address, peer_url, plan_own_member
 from decube.daemon.growth.registry import THIRD_NEEDED
 from decube.daemon.growth.removal import find_server_to_remove, remove_from_list
+from decube.etcd_clusters.api.listeners import ManagerListeners, serve
+from decube.etcd_clusters.api.routes import ManagerRouter, change_route
+from decube.etcd_clusters.peers.gossip import Gossip
+from decube.etcd_clusters.peers.machines import GossipView
+from decube.etcd_clusters.peers.metadata import MemberMetadata, encode_metadata
+from decube.etcd_clusters.types import ChangePlan, ClusterStatus, MachineStatus, ReplaceRequest
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Conflict, DecubeError
 from decube.kit.http.server import Request, Response, json_response
 from decube.model.joining import MEMBERS_MIN
-from decube.parts.etcd_clusters.api.listeners import ManagerListeners, serve
-from decube.parts.etcd_clusters.api.routes import ManagerRouter, change_route
-from decube.parts.etcd_clusters.peers.gossip import Gossip
-from decube.parts.etcd_clusters.peers.machines import GossipView
-from decube.parts.etcd_clusters.peers.metadata import MemberMetadata, encode_metadata
-from decube.parts.etcd_clusters.types import (
-    ChangePlan,
-    ClusterStatus,
-    MachineStatus,
-    ReplaceRequest,
-)
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -115,7 +115,7 @@ class ServerRegistry:
 
         With a `planned` number of servers, only return the size that the cluster would have.
         """
-        from decube.parts.etcd_clusters.etcd_api.shared_keys import SETTINGS, SharedSettings  # noqa: PLC0415 - slow
+        from decube.etcd_clusters.etcd_api.shared_keys import SETTINGS, SharedSettings  # noqa: PLC0415 - slow
 
         size = 0
 

@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.daemon.growth.member import peer_url
+from decube.etcd_clusters.overview import fetch_overview
+from decube.etcd_clusters.types import ChangePlan, ReplaceRequest
 from decube.kit.errors import Conflict, NotFound
 from decube.model.joining import MEMBERS_MIN
-from decube.parts.etcd_clusters.overview import fetch_overview
-from decube.parts.etcd_clusters.types import ChangePlan, ReplaceRequest
 
 if TYPE_CHECKING:
     from decube.daemon.growth.registry import ServerRegistry
+    from decube.etcd_clusters.manager import Manager
     from decube.model.joining import Server
-    from decube.parts.etcd_clusters.manager import Manager
 
 
 def find_server_to_remove(registry: ServerRegistry, name: str) -> Server:

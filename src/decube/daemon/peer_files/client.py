@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from decube.model.servers import ServerInfo
-    from decube.parts.orchestrator.api_servers import PeerApiServerTracker
+    from decube.orchestrator.api_servers import PeerApiServerTracker
     from decube.serving.certificate import LoadedCertificate, ServerCertificate
 
 _TIMEOUT_S: Final = 3.0

@@ -17,10 +17,10 @@ from decube.daemon.peer_files.protocol import ProbeLocations
 from decube.kit.errors import Unavailable
 from decube.kit.ids import RandomIds
 from decube.model.locations import LocationFault, LocationReport
-from decube.parts.snapshots.locations import FOLDER, parse_snapshot_url
 from decube.serving.part import Part
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.routing import RestRoutes, RestStreams, post
+from decube.snapshots.locations import FOLDER, parse_snapshot_url
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Sequence

@@ -9,20 +9,20 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from cryptography import x509
 
+from decube.apiserver.identity.files import SERVER_NAME
 from decube.archives.location.directory import DirectoryLocation
 from decube.daemon.peer_files import protocol
 from decube.daemon.peer_files.location_check import respond_to_probe
 from decube.kit.crypto.certificates import certificate_info, subject_of
 from decube.kit.errors import DecubeError, Denied, Invalid, status_codes_for_error
-from decube.parts.orchestrator.identity.files import SERVER_NAME
 from decube.serving.rest.transport.connection import certificate_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
     from pathlib import Path
 
+    from decube.apiserver.app import KubernetesApi
     from decube.config.settings import Settings
-    from decube.parts.orchestrator.apiserver.app import KubernetesApi
     from decube.serving.rest.asgi import Message, Receive, Scope, Send
 
 _BODY_BYTES_MAX: Final = 1 << 20

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final
 
 from decube.access.permissions import Permission
 from decube.daemon.problems.etcd import find_etcd_problems
-from decube.election.leadership import Leadership
 from decube.keyring.secret_file import CONFIRM_HINT
 from decube.kit.clock import SystemClock
 from decube.model.problems import (
@@ -22,6 +21,7 @@ from decube.model.problems import (
     Problem,
 )
 from decube.serving.problem_source import ProblemSource
+from decube.store.election.leadership import Leadership
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -174,9 +174,7 @@ def find_quota_problems(size_bytes: float, quota_bytes: float) -> Iterator[Probl
 
 
 def _inspect_certificates(settings: Settings, data_directory: Path) -> list[Problem]:
-    from decube.daemon.problems.certificates import (  # noqa: PLC0415 - X.509 is slow to import
-        CertificateInspection,
-    )
+    from decube.daemon.problems.certificates import CertificateInspection  # noqa: PLC0415 - X.509 is slow to import
 
     inspection = CertificateInspection(SystemClock().now())
     inspection.add_issued(data_directory)

@@ -27,7 +27,7 @@ from decube.kit.errors import Conflict, DecubeError, Unavailable
 from decube.model.recovery import TIMELINE_KEY, Rollback, Rows, Timeline, read_timeline
 from decube.model.reserved_keys import LEADER_KEY
 from decube.model.timestamps import rfc3339, rfc3339_micro
-from decube.parts.snapshots.locations import SnapshotIndex, open_configured_location, open_history
+from decube.snapshots.locations import SnapshotIndex, open_configured_location, open_history
 from decube.store.types import KeyRange, Put, RangeRequest, Txn, has_revision
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from decube.daemon.recovery.planning import RowCollector
 from decube.kit.errors import DecubeError, Denied
 from decube.model.recovery import TIMELINE_KEY, read_timeline
-from decube.parts.snapshots.offline import open_snapshot
+from decube.snapshots.offline import open_snapshot
 from decube.store.embedded.dump import scan_dump
 
 if TYPE_CHECKING:
@@ -17,8 +17,8 @@ if TYPE_CHECKING:
 
     from decube.kit.crypto.encryption import Encryption
     from decube.model.recovery import Rows, Timeline
-    from decube.parts.snapshots.locations import SnapshotIndex
-    from decube.parts.snapshots.manifest import Manifest
+    from decube.snapshots.locations import SnapshotIndex
+    from decube.snapshots.manifest import Manifest
     from decube.store.embedded.users import EtcdUsers
 
 

@@ -8,6 +8,9 @@ import msgspec
 import structlog
 
 from decube.access import recovery as access
+from decube.api.leases import recovery as leases
+from decube.apiserver.identity import recovery as kubernetes
+from decube.jobs import recovery as jobs
 from decube.kit.errors import Conflict
 from decube.model.recovery import (
     TIMELINE_KEY,
@@ -20,9 +23,6 @@ from decube.model.recovery import (
 from decube.model.reserved_keys import SIGNING_KEYS_PREFIX
 from decube.model.timestamps import rfc3339
 from decube.objects.kind import ROOT
-from decube.parts.jobs import recovery as jobs
-from decube.parts.leases import recovery as leases
-from decube.parts.orchestrator.identity import recovery as kubernetes
 from decube.store.embedded.dump import scan_dump
 from decube.store.pages import read_all, read_ranges
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn

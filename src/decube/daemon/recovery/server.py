@@ -22,8 +22,8 @@ from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Closed, DecubeError, Unavailable, system_reason
 from decube.kit.files import replace_file_durably, sync_directory
 from decube.model.recovery import Consequence, Rollback, Rows
-from decube.parts.snapshots.dependencies import PreparedRestore
 from decube.serving.part import Task
+from decube.snapshots.dependencies import PreparedRestore
 from decube.store.types import KeyRange, RangeRequest, Revision
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from decube.daemon.backends.backend import Backend
     from decube.daemon.recovery.gate import GatedStore
     from decube.kit.crypto.encryption import Encryption
-    from decube.parts.snapshots.dependencies import Restore
+    from decube.snapshots.dependencies import Restore
     from decube.store.dumps import DumpPiece
 
 PENDING_FILE: Final = "recovery.pending"

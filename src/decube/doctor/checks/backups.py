@@ -12,30 +12,23 @@ import msgspec
 from msgspec.structs import replace
 
 from decube.client.routes import LOCATION_CHECK, SNAPSHOTS
-from decube.config.cluster_paths import (
-    SERVER_MANAGER_DIRECTORY,
-)
+from decube.config.cluster_paths import SERVER_MANAGER_DIRECTORY
 from decube.config.local_files import describe_local_files
 from decube.config.store_directories import log_directories
 from decube.doctor.checks.secret import secret_sources
 from decube.doctor.findings import Check, Result, join_names, ok_unless, result_of
 from decube.doctor.metrics import read_gauges
+from decube.etcd_clusters.machine.state_file import ManagerStateFile
 from decube.installation.server_list import effective_backend
 from decube.keyring.row import secret_id
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Invalid, NotFound, Unavailable, Unimplemented
 from decube.model.locations import LocationReport
-from decube.parts.etcd_clusters.machine.state_file import ManagerStateFile
-from decube.parts.snapshots.activity import view_of
-from decube.parts.snapshots.damage import DamagedSnapshots
-from decube.parts.snapshots.locations import SnapshotIndex, open_location
-from decube.parts.snapshots.problems import (
-    RECENT_COUNT,
-    BackupState,
-    find_failed_backup,
-    find_old_backup,
-)
-from decube.parts.snapshots.types import SnapshotView
+from decube.snapshots.activity import view_of
+from decube.snapshots.damage import DamagedSnapshots
+from decube.snapshots.locations import SnapshotIndex, open_location
+from decube.snapshots.problems import RECENT_COUNT, BackupState, find_failed_backup, find_old_backup
+from decube.snapshots.types import SnapshotView
 from decube.store.embedded.wal import cluster_id_of_log
 
 if TYPE_CHECKING:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.agent.bootstrap import REJOIN_HINT
 from decube.client.kubernetes.kubeconfig import read_client_certificate
 from decube.daemon.problems.certificates import CertificateInspection
 from decube.doctor.findings import Check, Result, ok_unless, result_of
 from decube.kit.clock import SystemClock
 from decube.kit.text import count_of
-from decube.parts.orchestrator.agent.bootstrap import REJOIN_HINT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -6,12 +6,18 @@ from collections import defaultdict
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final, NoReturn
 
+from decube.api.replication.problems import find_replication_problems
+from decube.apiserver.diagnosis.cluster import diagnose_node
+from decube.apiserver.diagnosis.findings import ReadForbidden
+from decube.apiserver.diagnosis.view import STARTUP_S, UserScopedLister
 from decube.daemon.growth.registry import THIRD_NEEDED
 from decube.daemon.problems.server import find_quota_problems
 from decube.doctor.checks.problems import check_external_etcd, check_server_of_login
 from decube.doctor.checks.secret import KEYRING_PROBLEM
 from decube.doctor.findings import Check, Result, join_names, ok_unless, result_of
 from decube.doctor.metrics import read_gauges
+from decube.etcd_clusters.problems import find_cluster_problems
+from decube.etcd_clusters.types import KnownCluster
 from decube.installation.components import list_components, list_nodes
 from decube.installation.services import is_server_waiting
 from decube.installation.versions import SKEW_POLICY, may_be_mixed, parse_version
@@ -19,22 +25,16 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Unavailable
 from decube.kit.text import count_of
 from decube.kit.version import product_version
+from decube.kube.metadata import name_of
 from decube.model.problems import ALARM_STEP
-from decube.parts.etcd_clusters.problems import find_cluster_problems
-from decube.parts.etcd_clusters.types import KnownCluster
-from decube.parts.orchestrator.diagnosis.cluster import diagnose_node
-from decube.parts.orchestrator.diagnosis.findings import ReadForbidden
-from decube.parts.orchestrator.diagnosis.view import STARTUP_S, UserScopedLister
-from decube.parts.orchestrator.model.metadata import name_of
-from decube.parts.replication.problems import find_replication_problems
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from decube.doctor.target import Target
-    from decube.parts.etcd_clusters.types import ClusterStatus
-    from decube.parts.orchestrator.model.api import Node
-    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.etcd_clusters.types import ClusterStatus
+    from decube.kube.api import Node
+    from decube.kube.kinds import ResourceKind
 
 
 def check_server(target: Target) -> Iterator[Result]:

@@ -9,6 +9,8 @@ import shutil
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from decube.agent.host_stats import has_disk_pressure, read_host_memory_usage, read_meminfo
+from decube.agent.preflight import check_host_for_bundled_containerd, check_runtime_config_and_host
 from decube.config.warnings import collect_config_warnings
 from decube.containers.containerd_paths import listener_pid, locate_containerd
 from decube.containers.managed_containerd import cni_plugin_directories
@@ -27,15 +29,6 @@ from decube.installation.upgrade.restore import KEPT_DATA_PREFIX
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Unavailable
 from decube.kit.version import product_version
-from decube.parts.orchestrator.agent.host_stats import (
-    has_disk_pressure,
-    read_host_memory_usage,
-    read_meminfo,
-)
-from decube.parts.orchestrator.agent.preflight import (
-    check_host_for_bundled_containerd,
-    check_runtime_config_and_host,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -10,6 +10,17 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
+from decube.agent.cluster_networks import read_saved_network_config
+from decube.agent.network.cni_choice import read_cni_choice
+from decube.agent.network.cni_config import CniPaths
+from decube.agent.network.firewall.controller import (
+    find_chains_blocking_pods,
+    read_host_firewall_state,
+)
+from decube.agent.network.firewall.ports import Port, find_blocked_ports
+from decube.agent.network.firewall.traffic import AllowedPodTraffic
+from decube.agent.network.overlaps import read_host_subnets
+from decube.agent.network.pod_network import find_disabled_required_sysctls
 from decube.client.responses import failure_reason
 from decube.config.clusters import GOSSIP_PORT_OFFSET, PEER_PORT
 from decube.containers.containerd_paths import locate_containerd
@@ -23,17 +34,6 @@ from decube.kit.net.local_addresses import default_route_host
 from decube.kit.net.proxies import proxy_url_for
 from decube.kit.text import count_of
 from decube.model.free_networks import choose_free_networks
-from decube.parts.orchestrator.agent.cluster_networks import read_saved_network_config
-from decube.parts.orchestrator.agent.network.cni_choice import read_cni_choice
-from decube.parts.orchestrator.agent.network.cni_config import CniPaths
-from decube.parts.orchestrator.agent.network.firewall.controller import (
-    find_chains_blocking_pods,
-    read_host_firewall_state,
-)
-from decube.parts.orchestrator.agent.network.firewall.ports import Port, find_blocked_ports
-from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
-from decube.parts.orchestrator.agent.network.overlaps import read_host_subnets
-from decube.parts.orchestrator.agent.network.pod_network import find_disabled_required_sysctls
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

@@ -7,9 +7,9 @@ import pytest
 from tests.support.clouds.ec2 import metadata_of
 from tests.support.network.http_server import responding, send
 
+from decube.etcd_clusters.discovery.discovery import open_discovery
+from decube.etcd_clusters.discovery.settings import DiscoverySettings
 from decube.kit.errors import Invalid, Unavailable
-from decube.parts.etcd_clusters.discovery.discovery import open_discovery
-from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

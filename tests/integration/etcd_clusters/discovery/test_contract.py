@@ -10,9 +10,9 @@ import pytest
 from tests.support.clouds.digitalocean import TOKEN
 from tests.support.clouds.ec2 import metadata_of
 
+from decube.etcd_clusters.discovery.discovery import open_discovery
+from decube.etcd_clusters.discovery.settings import DiscoverySettings
 from decube.kit.errors import Unavailable
-from decube.parts.etcd_clusters.discovery.discovery import open_discovery
-from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from tests.support.clouds.ec2 import Ec2, Metadata
     from tests.support.network.dns import DnsServer
 
-    from decube.parts.etcd_clusters.discovery.discovery import Discovery
+    from decube.etcd_clusters.discovery.discovery import Discovery
 
 NAME = "etcd.example.com"
 CLOSED = "http://127.0.0.1:9"

@@ -8,18 +8,18 @@ import pytest
 from tests.support.clouds.digitalocean import TOKEN
 from tests.support.network.http_server import responding
 
+from decube.etcd_clusters.discovery.digitalocean import TaggedDroplets
+from decube.etcd_clusters.discovery.discovery import open_discovery
+from decube.etcd_clusters.discovery.settings import DiscoverySettings
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Invalid, Unavailable
-from decube.parts.etcd_clusters.discovery.digitalocean import TaggedDroplets
-from decube.parts.etcd_clusters.discovery.discovery import open_discovery
-from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
 
 if TYPE_CHECKING:
     from http.server import BaseHTTPRequestHandler
 
     from tests.support.clouds.digitalocean import DigitalOcean
 
-    from decube.parts.etcd_clusters.discovery.discovery import Discovery
+    from decube.etcd_clusters.discovery.discovery import Discovery
 
 
 def opened(url: str, *tags: str, token: str = TOKEN) -> Discovery:

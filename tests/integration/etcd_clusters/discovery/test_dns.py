@@ -4,9 +4,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from decube.etcd_clusters.discovery.discovery import open_discovery
+from decube.etcd_clusters.discovery.settings import DiscoverySettings
 from decube.kit.errors import Invalid, Unavailable
-from decube.parts.etcd_clusters.discovery.discovery import open_discovery
-from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
 
 if TYPE_CHECKING:
     from tests.support.network.dns import DnsServer

@@ -9,8 +9,8 @@ import yaml
 from tests.support.clouds.digitalocean import TOKEN
 from tests.support.clouds.ec2 import metadata_of
 
-from decube.parts.etcd_clusters.discovery.discovery import open_discovery
-from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
+from decube.etcd_clusters.discovery.discovery import open_discovery
+from decube.etcd_clusters.discovery.settings import DiscoverySettings
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

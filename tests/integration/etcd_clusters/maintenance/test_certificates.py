@@ -18,12 +18,7 @@ from tests.support.etcd_clusters.managed_cluster import (
 )
 from tests.support.waiting import wait_until
 
-from decube.parts.etcd_clusters.pki.certificates import (
-    ROLES,
-    create_ca,
-    files_of,
-    renew_certificates,
-)
+from decube.etcd_clusters.pki.certificates import ROLES, create_ca, files_of, renew_certificates
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

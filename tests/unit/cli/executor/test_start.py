@@ -121,14 +121,14 @@ def test_an_executor_imports_neither_the_server_nor_the_parser() -> None:
         [sys.executable, "-c", program], capture_output=True, text=True, check=True, timeout=60
     )
     modules = done.stdout.rpartition("\n ")[2].split()
-    assert "decube.parts.jobs.executor.runtimes.supervised" in modules
+    assert "decube.jobs.executor.runtimes.supervised" in modules
     server = ("access", "daemon", "objects", "serving", "store", "_native")
     assert not [name for name in modules if name.startswith(tuple(f"decube.{x}" for x in server))]
     assert not {"cyclopts", "litestar", "grpc", "rich", "typing_extensions"} & set(modules)
 
 
 def test_the_supervisor_imports_next_to_nothing() -> None:
-    program = "import sys; import decube.parts.jobs.executor.supervisor.main; print(*sys.modules)"
+    program = "import sys; import decube.jobs.executor.supervisor.main; print(*sys.modules)"
     root = Path(__file__).parents[4] / "src"
     done = subprocess.run(
         [sys.executable, "-ISc", f"import sys; sys.path.insert(0, {str(root)!r}); {program}"],
@@ -138,8 +138,8 @@ def test_the_supervisor_imports_next_to_nothing() -> None:
         timeout=60,
     )
     own = {name for name in done.stdout.split() if name.startswith("decube.")}
-    executor = "decube.parts.jobs.executor"
-    parents = {"decube.kit", "decube.parts", "decube.parts.jobs", "decube.kit.boot_clock", executor}
+    executor = "decube.jobs.executor"
+    parents = {"decube.kit", "decube.jobs", "decube.kit.boot_clock", executor}
     assert {name for name in own if not name.startswith(f"{executor}.supervisor")} == parents
     assert not {"asyncio", "dataclasses", "msgspec", "shutil"} & {*done.stdout.split()}
 

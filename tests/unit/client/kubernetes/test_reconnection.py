@@ -25,7 +25,7 @@ from decube.client.kubernetes.pod_streams import follow_log
 from decube.client.rest import RestClient
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Denied, Internal, Unavailable
-from decube.parts.orchestrator.model.kinds import PODS
+from decube.kube.kinds import PODS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

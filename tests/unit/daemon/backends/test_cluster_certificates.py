@@ -12,18 +12,18 @@ from structlog.testing import capture_logs
 from decube.config.load import load
 from decube.daemon.backends.cluster_options import derive_certificates
 from decube.daemon.backends.local_member import find_local_member
-from decube.kit.clock import SystemClock
-from decube.kit.crypto.certificates import read_certificates
-from decube.parts.etcd_clusters.pki.certificates import (
+from decube.etcd_clusters.pki.certificates import (
     CertificateFiles,
     derive_authority,
     renew_certificates,
 )
+from decube.kit.clock import SystemClock
+from decube.kit.crypto.certificates import read_certificates
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.parts.etcd_clusters.process.options import TlsFiles
+    from decube.etcd_clusters.process.options import TlsFiles
 
 OURS, OTHER = "the secret of our machines", "the secret of other machines"
 

@@ -10,8 +10,8 @@ from tests.support.store.backends import embedded, serving
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.daemon.backends import cluster_store
+from decube.etcd_clusters.etcd_api.shared_keys import LEADER_TRANSFER
 from decube.kit.tasks import cancel_and_wait
-from decube.parts.etcd_clusters.etcd_api.shared_keys import LEADER_TRANSFER
 from decube.store.remote import RemoteOptions
 from decube.store.types import Delete, KeyRange, Put, Txn
 

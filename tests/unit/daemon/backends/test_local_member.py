@@ -15,10 +15,10 @@ from decube.daemon.backends.cluster_options import (
     manager_options,
 )
 from decube.daemon.backends.local_member import LocalMember, find_local_member
+from decube.etcd_clusters.process.binary import Version
+from decube.etcd_clusters.process.flags import command_line
 from decube.kit.exit_codes import StartFailure
 from decube.kit.net.addresses import parse_address
-from decube.parts.etcd_clusters.process.binary import Version
-from decube.parts.etcd_clusters.process.flags import command_line
 
 
 def find(peers: str, own: str = "") -> LocalMember:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from decube.parts.jobs.api.rest.jobs import JobBody
+from decube.jobs.api.rest.jobs import JobBody
 from decube.serving.rest.bodies import explain_validation_error
 
 

@@ -1,0 +1,82 @@
+"""Diagnoses nodes and PersistentVolumeClaims."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
+from decube.kube.conditions import find_condition
+from decube.kube.kinds import NODES, PERSISTENT_VOLUME_CLAIMS, STORAGE_CLASSES
+from decube.kube.metadata import annotations_of
+from decube.kube.volumes import SELECTED_NODE, storage_class_of
+
+if TYPE_CHECKING:
+    from decube.apiserver.diagnosis.view import UserScopedLister
+    from decube.kube.api import Node, PersistentVolumeClaim
+
+_NODE_FAILURES: Final = ("Pressure", "Degraded", "Unavailable", "OrphanedVolumes")
+"""The endings of the condition types that are True while something is wrong."""
+
+
+def diagnose_node(view: UserScopedLister, node: Node) -> Finding | None:
+    """Return a finding if a node is unreachable, not ready, under pressure or degraded."""
+    subject = DiagnosedObjectRef.from_object(NODES, node)
+    conditions = node.get("status", {}).get("conditions", [])
+    step = "run `decube doctor` on that machine"
+    ready = find_condition(conditions, "Ready")
+    since, detail = ready.get("lastTransitionTime") or "", ready.get("message", "")
+    if ready.get("status") == "Unknown":
+        step = f"check that the machine and its agent run, and {step}"
+        return Finding(subject, "NodeLost", "has stopped reporting", step, since=since)
+    if ready.get("status") != "True" and not view.is_recently_created(node):
+        message = f"is not ready: {detail or 'it has never reported'}"
+        return Finding(subject, "NodeNotReady", message, step, since=since)
+    failures = [
+        condition
+        for condition in conditions
+        if condition["status"] == "True" and condition["type"].endswith(_NODE_FAILURES)
+    ]
+    if not failures:
+        return None
+    message = "; ".join(f"has {item['type']}: {item.get('message', '')}" for item in failures)
+    since = failures[0].get("lastTransitionTime") or ""
+    return Finding(subject, failures[0]["type"], message, step, "warning", since)
+
+
+def diagnose_pvc(view: UserScopedLister, claim: PersistentVolumeClaim) -> Finding | None:
+    """Return a finding if a PVC is lost or cannot bind, but not if it awaits its first pod."""
+    subject = DiagnosedObjectRef.from_object(PERSISTENT_VOLUME_CLAIMS, claim)
+    phase = claim["status"].get("phase")
+    if phase == "Bound":
+        return None
+    if phase == "Lost":
+        return Finding(subject, "ClaimLost", "has lost its volume", "restore the PersistentVolume")
+    return _diagnose_pending_pvc(view, subject, claim)
+
+
+def _diagnose_pending_pvc(
+    view: UserScopedLister, subject: DiagnosedObjectRef, claim: PersistentVolumeClaim
+) -> Finding | None:
+    name = storage_class_of(claim)
+    if not name and not claim["spec"].get("volumeName"):
+        step = "create it again with a class of `decube get storageclasses`, or create a volume"
+        return Finding(subject, "NoStorageClass", "has no StorageClass and no volume", step)
+    warning = view.last_warning_event_message(
+        claim, "ProvisioningFailed", "FailedBinding", "VolumeMismatch"
+    )
+    message = f"is not bound: {warning or 'no volume was provided'}"
+    unbound = Finding(subject, "Unbound", message, "check the provisioner of its StorageClass")
+    if name and view.may_read(STORAGE_CLASSES, "", name):
+        storage_class = view.get(STORAGE_CLASSES, "", name)
+        if storage_class is None:
+            hint = "create it, or use one of `decube get storageclasses`"
+            cause = view.diagnose_missing_object(
+                DiagnosedObjectRef(STORAGE_CLASSES, "", name), hint
+            )
+            return Finding(subject, "Unbound", "is not bound", cause=cause)
+        is_delayed = storage_class.get("volumeBindingMode") == "WaitForFirstConsumer"
+        if is_delayed and SELECTED_NODE not in annotations_of(claim):
+            return None
+    elif name and not warning:
+        return None  # It may only be waiting for its first pod.
+    return unbound if warning or not view.is_recently_created(claim) else None

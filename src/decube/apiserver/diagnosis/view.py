@@ -1,0 +1,196 @@
+"""Gives diagnosis rules the cached objects that one user may read, so that they leak no others.
+
+Permission is checked before existence, so a user who may not read a Secret does not learn whether
+it exists.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+from operator import attrgetter
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from decube.apiserver.diagnosis.findings import Finding, ReadForbidden, missing_object_finding
+from decube.apiserver.diagnosis.indexes import DiagnosisIndexes
+from decube.kube.kinds import EVENTS, PODS
+from decube.kube.metadata import AnyObjectT, metadata_of, namespace_of, uid_of
+from decube.kube.pods import TERMINAL_PHASES, has_no_containers, is_active
+from decube.model.reserved_addresses import ReservedAddressSet
+from decube.registry.storage.rows import decode_stored_object
+from decube.registry.storage.unreadable import REMEDY
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator, Mapping
+
+    from decube.apiserver.diagnosis.findings import DiagnosedObjectRef
+    from decube.apiserver.diagnosis.indexes import WarningEvent
+    from decube.kube.api import Pod
+    from decube.kube.kinds import ResourceKind
+    from decube.kube.metadata import AnyObject
+    from decube.objects.cache import Cache
+    from decube.objects.cache_storage import Entry
+    from decube.registry.storage.selection import IndexedObjectFields
+
+    MayRead = Callable[[ResourceKind, str, str], bool]
+    """Whether the user may get an object by namespace and name, or without a name list them."""
+
+STARTUP_S: Final = 60
+"""How long an object may be unready without an error, before that is a problem."""
+
+
+class _PartialPodCondition(msgspec.Struct, gc=False):
+    type: str = ""
+    status: str = ""
+
+
+class _PartialPodStatus(msgspec.Struct, frozen=True, gc=False):
+    phase: str = ""
+    conditions: tuple[_PartialPodCondition, ...] | None = None
+
+
+class _PartialPod(msgspec.Struct, gc=False):
+    """A pod's phase and conditions, decoded alone to filter thousands of pods quickly."""
+
+    status: _PartialPodStatus = _PartialPodStatus()
+
+
+_POD_STATE: Final = msgspec.json.Decoder(_PartialPod)
+_READY: Final = _PartialPodCondition("Ready", "True")
+
+
+class UserScopedLister:
+    """Lists cached objects with one user's permissions. Raises `ReadForbidden` if denied."""
+
+    def __init__(
+        self,
+        cache_of: Callable[[ResourceKind], Cache[IndexedObjectFields]],
+        may_read: MayRead,
+        now: datetime,
+        reserved: Callable[[], ReservedAddressSet] = ReservedAddressSet,
+    ) -> None:
+        self.reserved_addresses = reserved
+        self.now = now
+        self.may_read = may_read
+        self._cache_of = cache_of
+        self.allows_startup = True
+        """False lets rules also report what is not a problem yet, because it has just begun."""
+        self.has_allowed_startup = False
+        """Whether a rule has held back a finding for that reason."""
+        self.indexes = DiagnosisIndexes(may_read)
+        """Filled by the creator of the view, before rules run."""
+
+    def seconds_since(self, timestamp: str | None) -> float:
+        """Return the seconds since an RFC 3339 timestamp, or 0 if the timestamp is unset."""
+        return (self.now - datetime.fromisoformat(timestamp)).total_seconds() if timestamp else 0
+
+    def is_within_startup_grace_period(self, timestamp: str | None, extra_s: float = 0) -> bool:
+        """Return whether a timestamp is within the grace period in which objects may be unready."""
+        is_within = self.allows_startup and self.seconds_since(timestamp) < STARTUP_S + extra_s
+        self.has_allowed_startup |= is_within
+        return is_within
+
+    def is_recently_created(self, obj: AnyObject) -> bool:
+        """Return whether an object was created so recently that it may still be starting."""
+        return self.is_within_startup_grace_period(metadata_of(obj).get("creationTimestamp"))
+
+    def get(self, kind: ResourceKind[AnyObjectT], namespace: str, name: str) -> AnyObjectT | None:
+        """Return an object, or None if it does not exist or is corrupt."""
+        self._require_read_permission(kind, namespace, name)
+        entry = self._cache_of(kind).get(kind.key(namespace, name))
+        return None if entry is None else decode_cache_entry(kind, entry)
+
+    def diagnose_unreadable_object(self, subject: DiagnosedObjectRef) -> Finding | None:
+        """Return a finding if an object is stored, but cannot be decoded."""
+        kind, namespace, name = subject
+        self._require_read_permission(kind, namespace, name)
+        if kind.key(namespace, name) not in self._cache_of(kind).unreadable:
+            return None
+        return Finding(subject, "Unreadable", "is unreadable in the store", REMEDY)
+
+    def diagnose_missing_object(self, subject: DiagnosedObjectRef, hint: str = "") -> Finding:
+        """Return a finding on why an object is not in the cache: it is corrupt or nonexistent."""
+        return self.diagnose_unreadable_object(subject) or missing_object_finding(subject, hint)
+
+    def list_owned_objects(
+        self, kind: ResourceKind[AnyObjectT], owner: AnyObject
+    ) -> Iterator[AnyObjectT]:
+        """Return the objects of a kind that `owner` owns."""
+        return (decode_cache_entry(kind, entry) for entry in self._owned_cache_entries(kind, owner))
+
+    def unready_pods_of_owner(self, owner: AnyObject) -> Iterator[Pod]:
+        """Return an owner's active pods that are not ready."""
+        return _active_pods_with_readiness(self._owned_cache_entries(PODS, owner), is_ready=False)
+
+    def list_active_pods_matching(
+        self, namespace: str, selector: Mapping[str, str], *, is_ready: bool
+    ) -> Iterator[Pod]:
+        """Return the active pods that match a label selector and whose readiness is `is_ready`."""
+        return _active_pods_with_readiness(
+            self._cache_entries_by_selector(PODS, namespace, selector), is_ready=is_ready
+        )
+
+    def workloads_matching_pod_selector(
+        self, kind: ResourceKind[AnyObjectT], namespace: str, selector: Mapping[str, str]
+    ) -> Iterator[AnyObjectT]:
+        """Return the workloads whose pod template matches a selector."""
+        return (
+            decode_cache_entry(kind, entry)
+            for entry in self._cache_entries_by_selector(kind, namespace, selector)
+        )
+
+    def warning_events(self, obj: AnyObject, *reasons: str) -> list[WarningEvent]:
+        """Return an object's Warning Events with these reasons, latest first; [] if forbidden."""
+        namespace = namespace_of(obj)
+        if not self.may_read(EVENTS, namespace, ""):
+            return []
+        events = self.indexes.warning_events(namespace, uid_of(obj))
+        return [event for event in events if event.reason in reasons]
+
+    def last_warning_event_message(self, obj: AnyObject, *reasons: str) -> str:
+        """Return the message of an object's latest Warning Event with these reasons, or ""."""
+        return next((event.message for event in self.warning_events(obj, *reasons)), "")
+
+    def _owned_cache_entries(
+        self, kind: ResourceKind, owner: AnyObject
+    ) -> Iterator[Entry[IndexedObjectFields]]:
+        """Return the cache entries of an owner's objects, sorted so that diagnoses are stable."""
+        namespace = namespace_of(owner)
+        self._require_read_permission(kind, namespace)
+        owned = self._cache_of(kind).select("owner", uid_of(owner))
+        entries = sorted(owned, key=attrgetter("row.key"))
+        return (entry for entry in entries if namespace in ("", entry.view.metadata.namespace))
+
+    def _cache_entries_by_selector(
+        self, kind: ResourceKind, namespace: str, selector: Mapping[str, str]
+    ) -> Iterator[Entry[IndexedObjectFields]]:
+        self._require_read_permission(kind, namespace)
+        keys = sorted(self.indexes.storage_keys_matching_labels(kind, namespace, selector))
+        return filter(None, map(self._cache_of(kind).get, keys))
+
+    def _require_read_permission(self, kind: ResourceKind, namespace: str, name: str = "") -> None:
+        if not self.may_read(kind, namespace, name):
+            scope = f" in the namespace {namespace}" if namespace else ""
+            verb = "get" if name else "list"
+            raise ReadForbidden(f"you may not {verb} {kind.group_resource}{scope}")
+
+
+def decode_cache_entry(
+    kind: ResourceKind[AnyObjectT], entry: Entry[IndexedObjectFields]
+) -> AnyObjectT:
+    """Decode a cached object."""
+    return decode_stored_object(kind, entry.row.value, entry.row.mod_revision)
+
+
+def _active_pods_with_readiness(
+    entries: Iterable[Entry[IndexedObjectFields]], *, is_ready: bool
+) -> Iterator[Pod]:
+    for entry in entries:
+        status = _POD_STATE.decode(entry.row.value).status
+        if status.phase not in TERMINAL_PHASES and is_ready == (
+            _READY in (status.conditions or ())
+        ):
+            pod = decode_cache_entry(PODS, entry)
+            if is_active(pod) and not has_no_containers(pod):
+                yield pod

@@ -1,0 +1,103 @@
+"""`POST /decube/v1/join/ROLE`: admits a machine that has a join token.
+
+This module verifies the token and that the node name is free. The `MachineRegistrar` registers the
+machine as a job executor or a control plane server. `?dryRun=All` runs only the checks.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol
+
+import msgspec
+
+from decube.apiserver.http.responses import Response, json_response
+from decube.apiserver.identity.join_tokens import audit_user_of_join_token
+from decube.kit.errors import AlreadyExists, Conflict
+from decube.kit.net.addresses import Address
+from decube.kube.errors import StatusError, bad_request
+from decube.kube.kinds import NODES
+from decube.kube.nodes import ready_condition_status
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from decube.apiserver.http.request import ApiRequest
+    from decube.apiserver.identity.join_tokens import JoinTokenManager
+    from decube.model.joining import JoinRequest, JoinResponse, Role
+    from decube.registry.cache.listers import ObjectLister
+
+
+class MachineRegistrar(Protocol):
+    """Registers a machine added by `decube join`, to run DeCube's jobs or the control plane."""
+
+    async def reserve_labels(self, labels: Mapping[str, str]) -> None:
+        """Keep executors from claiming labels that a join token grants. Raises `Invalid`."""
+        ...
+
+    async def register(
+        self,
+        machine: JoinRequest,
+        *,
+        token_user: str,
+        token_role: Role,
+        labels: Mapping[str, str],
+        dry_run: bool,
+    ) -> JoinResponse:
+        """Register a joining machine, whose executor is granted `labels`.
+
+        Raises `AlreadyExists` if the name is in use, and `Conflict` if a later retry may succeed.
+        """
+        ...
+
+
+class MachineJoinHandler:
+    """Serves the requests of `decube join`, which adds a machine to the cluster."""
+
+    def __init__(
+        self, tokens: JoinTokenManager, listers: ObjectLister, registrar: MachineRegistrar
+    ) -> None:
+        self._tokens = tokens
+        self._listers = listers
+        self._registrar = registrar
+
+    async def handle(self, request: ApiRequest, token: str, machine: JoinRequest) -> Response:
+        """Verify a machine's join token, and register the machine. Raises `StatusError`."""
+        request.object_name = machine.name
+        token_role, labels = await self._tokens.verify_token(token, machine.name, machine.role)
+        request.user = audit_user_of_join_token(token)
+        dry_run = request.query.get("dryRun", "")
+        if dry_run not in ("", "All"):
+            raise bad_request('dryRun must be "All"')
+        # This only fails early. The route for certificates guards the node's name.
+        if machine.role != "executor" and not machine.is_node:
+            await self._reject_node_name_in_use(machine, token_role)
+        try:
+            response = await self._registrar.register(
+                machine,
+                token_user=request.user.name,
+                token_role=token_role,
+                labels=labels,
+                dry_run=bool(dry_run),
+            )
+        except AlreadyExists as error:
+            raise StatusError("AlreadyExists", error.message) from error
+        except Conflict as error:
+            raise StatusError("Conflict", error.message) from error
+        return json_response(msgspec.to_builtins(response))
+
+    async def _reject_node_name_in_use(self, machine: JoinRequest, token_role: Role) -> None:
+        node = await self._listers.get_from_store(NODES, "", machine.name)
+        if node is None:
+            return
+        addresses = {entry["address"] for entry in node.get("status", {}).get("addresses") or ()}
+        # A Node has no address to compare a DNS name with.
+        has_same_address = machine.host in addresses or not Address(machine.host, 0).is_ip
+        if token_role != "server" or not has_same_address:  # noqa: S105 - a role
+            raise StatusError(
+                "AlreadyExists",
+                f'node "{machine.name}" exists: delete it first, or give this machine another '
+                "name; a replacement with the same address needs a token for servers",
+            )
+        if ready_condition_status(node) == "True":
+            message = f'node "{machine.name}" is still ready: only a dead one can be replaced'
+            raise StatusError("Conflict", message)

@@ -1,0 +1,210 @@
+"""The endpoints below `/decube/v1/` through which machines join the cluster.
+
+GET  authority              the CA certificate; public
+GET  kubelet-authority      the certificate of the CA of the kubelet APIs; public
+POST node-tokens            a new join token; for cluster-admins
+POST node-certificates      a client certificate, for a join token or to renew the node's own
+POST kubelet-certificates   the serving certificate of a node's kubelet API
+POST join/ROLE              register a machine as node, executor or server; needs a join token
+"""
+
+from __future__ import annotations
+
+from ipaddress import ip_address
+from typing import TYPE_CHECKING, Annotated, Final, TypeVar
+
+import msgspec
+
+from decube.access.users import ANONYMOUS, User
+from decube.apiserver.handlers.machine_join import MachineJoinHandler, MachineRegistrar
+from decube.apiserver.http.responses import Response, json_response, path_not_found_error
+from decube.apiserver.identity.join_tokens import (
+    TTL_S_MAX,
+    JoinTokenManager,
+    audit_user_of_join_token,
+)
+from decube.kit.http.messages import bearer_token
+from decube.kube.errors import StatusError, bad_request
+from decube.kube.kinds import SERVICE_CIDRS
+from decube.kube.node_users import node_name_of_user
+from decube.kube.validation.formats import subdomain
+from decube.model.joining import JOIN_ROUTE, JoinRequest, Role
+
+if TYPE_CHECKING:
+    from decube.apiserver.auth.access_control import ApiServerAccessControl
+    from decube.apiserver.http.request import ApiRequest
+    from decube.apiserver.identity.signers import NodeCertificateSigner
+    from decube.kit.clock import Clock
+    from decube.registry.cache.listers import ObjectLister
+    from decube.registry.service import Registry
+
+_T = TypeVar("_T")
+JOIN_PATH: Final = "/decube/v1/"
+_CREATED: Final = 201
+_JOIN_BYTES_MAX: Final = 64 << 10
+"""A join token is verified for the name in the body, which is therefore read first."""
+_PEM: Final = b"application/x-pem-file"
+
+
+class _JoinTokenRequest(msgspec.Struct, forbid_unknown_fields=True, rename="camel"):
+    node: str = ""
+    ttl_seconds: int = 3600
+    role: Role = "node"
+    labels: dict[str, str] = {}
+
+
+class _KubeletClientCertRequest(msgspec.Struct, forbid_unknown_fields=True):
+    node: str
+    request: str
+    previous: str = ""
+    """The expired certificate of a node that rejoins. Its key has signed the request."""
+
+
+class _KubeletServingCertRequest(msgspec.Struct, forbid_unknown_fields=True):
+    node: str
+    request: str
+    addresses: Annotated[list[str], msgspec.Meta(max_length=8)]
+
+
+class NodeJoinHandler:
+    """Issues join (bootstrap) tokens, and the client and serving certificates of kubelets."""
+
+    def __init__(  # noqa: PLR0913 - one argument per dependency
+        self,
+        access: ApiServerAccessControl,
+        certificates: NodeCertificateSigner,
+        registry: Registry,
+        listers: ObjectLister,
+        clock: Clock,
+        *,
+        registrar: MachineRegistrar | None,
+    ) -> None:
+        self._access = access
+        self._certificates = certificates
+        self._networks = registry.networks
+        self._listers = listers
+        self._clock = clock
+        # Deriving the CA is slow, and envtest never needs it.
+        self._tokens = JoinTokenManager(
+            registry, listers, clock, lambda: certificates.ca_fingerprint
+        )
+        self._registrar = registrar
+        self._machines = registrar and MachineJoinHandler(self._tokens, listers, registrar)
+
+    async def handle(self, request: ApiRequest) -> Response:
+        """Serve a join, or a request for a join token or a certificate. Raises `StatusError`."""
+        route = (request.method, request.path.removeprefix(JOIN_PATH))
+        if route == ("GET", "authority"):
+            return Response(200, self._certificates.ca_pem, _PEM)
+        if route == ("GET", "kubelet-authority"):
+            return Response(200, self._certificates.kubelet_ca_pem, _PEM)
+        if route == ("POST", "node-tokens"):
+            return await self._create_join_token(request)
+        if route == ("POST", "node-certificates"):
+            return await self._issue_kubelet_client_cert(request)
+        if route == ("POST", "kubelet-certificates"):
+            return await self._issue_kubelet_serving_cert(request)
+        if self._machines and request.method == "POST" and request.path.startswith(JOIN_ROUTE):
+            if not (token := bearer_token(request.header(b"authorization"))):
+                raise StatusError("Unauthorized", "the request needs a join token")
+            return await self._machines.handle(
+                request, token, await _read_machine_join_request(request)
+            )
+        raise path_not_found_error()
+
+    async def _create_join_token(self, request: ApiRequest) -> Response:
+        self._access.authorize_node_credential_issuance(
+            await self._access.authenticate_request(request)
+        )
+        body = _decode_request_body(await request.read_body(), _JoinTokenRequest)
+        if not 1 <= body.ttl_seconds <= TTL_S_MAX:
+            raise bad_request(f"ttlSeconds must be from 1 to {TTL_S_MAX}")
+        if body.node:
+            _validate_node_name(body.node)
+        if body.labels:
+            if body.role == "node" or self._registrar is None:
+                raise bad_request("labels are for executors, which this token does not admit")
+            await self._registrar.reserve_labels(body.labels)
+        created = await self._tokens.create(body.node, body.ttl_seconds, body.role, body.labels)
+        request.object_name = audit_user_of_join_token(created["token"]).credential
+        return json_response(created, _CREATED)
+
+    async def _issue_kubelet_client_cert(self, request: ApiRequest) -> Response:
+        token = bearer_token(request.header(b"authorization"))
+        user = None if token else await self._authenticate_user(request)
+        content = await request.read_body(_JOIN_BYTES_MAX)
+        body = _decode_request_body(content, _KubeletClientCertRequest)
+        _validate_node_name(body.node)
+        request.object_name = body.node
+        if user is None:
+            is_same = self._certificates.csr_key_matches_certificate(
+                body.node, body.request, body.previous
+            )
+            await self._tokens.authorize_node_certificate_request(
+                token, body.node, is_rejoining=is_same
+            )
+            request.user = audit_user_of_join_token(token)
+        else:
+            if node_name_of_user(user) != body.node:
+                message = f'"{user.name}" cannot get a certificate of node "{body.node}"'
+                raise StatusError("Forbidden", message)
+            if request.impersonator is not None:
+                # The certificate would outlive the permission to impersonate.
+                self._access.authorize_node_credential_issuance(request.impersonator)
+        certificate = self._certificates.sign(body.node, body.request, self._clock.now())
+        return json_response({"certificate": certificate}, _CREATED)
+
+    async def _issue_kubelet_serving_cert(self, request: ApiRequest) -> Response:
+        user = await self._authenticate_user(request)
+        body = _decode_request_body(await request.read_body(), _KubeletServingCertRequest)
+        _validate_node_name(body.node)
+        request.object_name = body.node
+        try:
+            addresses = [ip_address(address) for address in body.addresses]
+        except ValueError as error:
+            raise bad_request(f"addresses: {error}") from error
+        if request.impersonator is not None or node_name_of_user(user) != body.node:
+            # The agent in a server uses the administrator's kubeconfig.
+            self._access.authorize_node_credential_issuance(request.impersonator or user)
+        service_cidrs = await self._list_service_cidrs()
+        signer, now = self._certificates, self._clock.now()
+        certificate = signer.sign_kubelet_serving_csr(
+            body.node, body.request, addresses, service_cidrs, now
+        )
+        # With `ca`, the agent verifies the certificates of its clients.
+        return json_response({"certificate": certificate, "ca": signer.ca_pem.decode()}, _CREATED)
+
+    async def _authenticate_user(self, request: ApiRequest) -> User:
+        """Return the user who asks for a certificate. An anonymous one gets none for any node."""
+        user = await self._access.authenticate_request(request)
+        if user is ANONYMOUS:
+            raise StatusError("Forbidden", f'"{user.name}" cannot get a certificate of a node')
+        return user
+
+    async def _list_service_cidrs(self) -> list[str]:
+        """Return the configured Service IP ranges, and those of all ServiceCIDR objects."""
+        cidrs = list(self._networks.service_cidrs)
+        for added in await self._listers.list_objects(SERVICE_CIDRS):
+            cidrs += added.get("spec", {}).get("cidrs") or ()
+        return cidrs
+
+
+async def _read_machine_join_request(request: ApiRequest) -> JoinRequest:
+    machine = _decode_request_body(await request.read_body(_JOIN_BYTES_MAX), JoinRequest)
+    # The audit log has the path, but not the body.
+    if request.path != JOIN_ROUTE + machine.role:
+        raise bad_request(f"the role {machine.role} is not the one in the path")
+    _validate_node_name(machine.name)
+    return machine
+
+
+def _decode_request_body(content: bytes, body_type: type[_T]) -> _T:
+    try:
+        return msgspec.json.decode(content, type=body_type)
+    except msgspec.MsgspecError as error:
+        raise bad_request(f"the body of the request cannot be read: {error}") from error
+
+
+def _validate_node_name(name: str) -> None:
+    if problem := subdomain(name):
+        raise bad_request(f'"{name}" is not the name of a node: {problem}')

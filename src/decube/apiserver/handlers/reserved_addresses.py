@@ -1,0 +1,45 @@
+"""Serves the cluster's reserved addresses to the agents, which ask every few seconds."""
+
+from __future__ import annotations
+
+from hashlib import sha256
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from decube.apiserver.http.request_info import ResourceRequest
+from decube.apiserver.http.responses import Response, json_response
+from decube.kube.kinds import NODES
+from decube.model.reserved_addresses import ReservedAddressSet
+
+if TYPE_CHECKING:
+    from decube.apiserver.auth.access_control import ApiServerAccessControl
+    from decube.apiserver.http.request import ApiRequest
+    from decube.registry.reserved_addresses import ReservedAddressLister
+
+_VERSION_LENGTH: Final = 16
+
+
+class ReservedAddressHandler:
+    """Responds with the set and its `version`, or only with that if the query has the same."""
+
+    def __init__(
+        self, lister: ReservedAddressLister | None, access: ApiServerAccessControl
+    ) -> None:
+        self._lister = lister
+        self._access = access
+        self._reserved = ReservedAddressSet()
+        self._version = "empty"
+
+    async def handle(self, request: ApiRequest) -> Response:
+        """Serve a user who may list Nodes, whose addresses it has. Raises `StatusError`."""
+        user = await self._access.authenticate_request(request)
+        self._access.authorize(user, ResourceRequest(NODES, "list"))
+        if self._lister is not None:
+            await self._lister.wait_until_synced()
+            if (reserved := self._lister.current()) is not self._reserved:
+                digest = sha256(msgspec.json.encode(reserved.fields)).hexdigest()
+                self._reserved, self._version = reserved, digest[:_VERSION_LENGTH]
+        is_known = request.query.get("version") == self._version
+        fields = {} if is_known else msgspec.to_builtins(self._reserved.fields)
+        return json_response({"version": self._version, **fields})

@@ -1,0 +1,91 @@
+"""Limits on concurrent lists and watches, in total and per user."""
+
+from __future__ import annotations
+
+from collections import Counter
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from decube.kube.errors import StatusError
+from decube.kube.kinds import CONFIG_MAPS, SECRETS
+from decube.kube.node_users import NODE_USER_PREFIX
+from decube.serving.rest.transport.listener import ConnectionLimits
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from decube.apiserver.http.request_info import ResourceRequest
+
+_RETRY_S: Final = 1
+
+
+class InFlightLimits(NamedTuple):
+    """The maximum numbers of concurrent lists and watches."""
+
+    lists: int = 200
+    lists_per_user: int = 100
+    watches: int = 16_000
+    watches_per_user: int = 12_000
+
+
+DEFAULT_LIMITS: Final = InFlightLimits()
+
+
+class InFlightLimiter:
+    """Limits concurrent lists or watches, in total and per user.
+
+    `label` names the type of request in the message of the 429 error.
+    """
+
+    def __init__(self, label: str, running_max: int, per_user_max: int) -> None:
+        self._label = label
+        self._running_max = running_max
+        self._per_user_max = per_user_max
+        self._running: Counter[str] = Counter()
+        self._total = 0
+
+    @contextmanager
+    def hold_in_flight_slot(self, user: str, *, is_optional: bool = False) -> Iterator[None]:
+        """Count a user's request as in flight during a `with` block. Raises 429 at the limit.
+
+        An optional request is rejected earlier: when all users together have the limit of one.
+        """
+        total_max = self._per_user_max if is_optional else self._running_max
+        if self._total >= total_max:
+            raise self._too_many_requests_error(f"the server runs {total_max} {self._label}")
+        if self._running[user] >= self._per_user_max:
+            raise self._too_many_requests_error(
+                f'the user "{user}" runs {self._per_user_max} {self._label}'
+            )
+        self._running[user] += 1
+        self._total += 1
+        try:
+            yield
+        finally:
+            self._running[user] -= 1
+            self._total -= 1
+            if not self._running[user]:
+                del self._running[user]
+
+    @staticmethod
+    def _too_many_requests_error(state: str) -> StatusError:
+        message = f"too many requests: {state}, which is the limit; try again later"
+        return StatusError("TooManyRequests", message, retryAfterSeconds=_RETRY_S)
+
+
+def is_optional_watch(user: str, target: ResourceRequest) -> bool:
+    """Return whether a watch must leave room for others.
+
+    Agents watch each mounted ConfigMap and Secret, but can poll instead. They need all their other
+    watches, including the pod network's in `kube-system`.
+    """
+    is_volume_source = target.kind in (CONFIG_MAPS, SECRETS) and target.namespace != "kube-system"
+    return is_volume_source and user.startswith(NODE_USER_PREFIX)
+
+
+CONNECTION_LIMITS: Final = ConnectionLimits(
+    timeout_s=60.0,
+    header_bytes_max=64 * 1024,
+    connections_max=20_000,
+    streamed_suffixes=(),
+)

@@ -1,0 +1,48 @@
+"""The configuration that is passed to the controllers' constructors."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from decube.controllers.node_lifecycle.health import NODE_MONITOR_GRACE_S
+from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
+from decube.model.reserved_addresses import ReservedAddressSet
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from decube.apiserver.aggregation.aggregator import Aggregator
+    from decube.apiserver.identity.signers import UserCertificateSigner
+    from decube.apiserver.identity.token_key import TokenSigningKey
+    from decube.controllers.endpoints.kubernetes_service import ApiServerAddress
+    from decube.kube.usage.reports import ResourceUsageCache
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ControllerConfig:
+    """The controllers' settings and dependencies, such as CAs, signers and pod usage metrics."""
+
+    ca_certificate: str
+    """The PEM certificate of the CA that signed the API server's certificate."""
+    client_ca_certificate: str = ""
+    """That of the CA of client certificates, if it is another one."""
+    kubelet_ca_certificate: str = ""
+    """That of the CA of the kubelet APIs."""
+    token_key: TokenSigningKey
+    user_certificates: UserCertificateSigner
+    api_servers: Callable[[], Sequence[ApiServerAddress]]
+    usage: ResourceUsageCache
+    aggregator: Aggregator
+    terminal_pods_max: int = 0
+    node_grace_s: float = NODE_MONITOR_GRACE_S
+    networks: ClusterNetworks = DEFAULT_NETWORKS
+    reserved: Callable[[], ReservedAddressSet] = ReservedAddressSet
+
+    @property
+    def service_account_ca_bundle(self) -> str:
+        """The `ca.crt` that pods mount: the CAs of the API server and of the kubelets' servers.
+
+        The API server's CA is first, for clients that read only one certificate.
+        """
+        return self.ca_certificate + self.kubelet_ca_certificate

@@ -1,0 +1,108 @@
+"""The REST routes of job secrets: `/api/v1/jobs/{name}/secrets`. No response contains a value."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+import msgspec
+
+from decube.jobs.api.rest.jobs import JobName
+from decube.serving.rest.parameters import Path
+from decube.serving.rest.permissions import needs
+from decube.serving.rest.responses import Deleted
+from decube.serving.rest.routing import STORE_ERRORS, delete, get, post, put
+
+if TYPE_CHECKING:
+    from decube.jobs.api.services import JobServices
+
+DeclaredSecret = Annotated[str, Path("The name of a secret in `env_vars.secrets` of the job.")]
+
+
+class SecretValue(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The request body that sets a secret. The value is never returned."""
+
+    value: str
+
+    def __repr__(self) -> str:
+        return "SecretValue()"
+
+
+class SecretInfo(msgspec.Struct, frozen=True):
+    """A secret that the job declares, and whether it has a value."""
+
+    name: str
+    description: str
+    is_set: bool
+
+
+class SecretList(msgspec.Struct, frozen=True):
+    """The secrets that a job declares, without their values."""
+
+    secrets: list[SecretInfo]
+    count: int
+
+
+class SecretStored(msgspec.Struct, frozen=True):
+    """The response to setting a secret."""
+
+    name: str
+
+
+class EncryptedAgain(msgspec.Struct, frozen=True):
+    """The result of a key rotation: the number of objects that were re-encrypted."""
+
+    count: int
+
+
+class SecretRoutes:
+    """The handlers of the routes for job secrets."""
+
+    def __init__(self, services: JobServices) -> None:
+        self._jobs = services.jobs
+        self._secrets = services.secrets
+        self._unblock = services.dispatcher.unblock
+        self._rotate_keys = services.rotate_keys
+
+    @get(
+        "/api/v1/jobs/{name}/secrets",
+        needs("list", "jobs/secrets", name="name"),
+        errors=(404, *STORE_ERRORS),
+    )
+    async def list_job_secrets(self, name: JobName) -> SecretList:
+        """List the secrets of a job, without their values."""
+        job = await self._jobs.get(name)
+        present = await self._secrets.names(job.metadata.name)
+        secrets = [
+            SecretInfo(declared.name, declared.description, declared.name in present)
+            for declared in job.spec.env_vars.secrets
+        ]
+        return SecretList(secrets, len(secrets))
+
+    @put(
+        "/api/v1/jobs/{name}/secrets/{secret}",
+        needs("update", "jobs/secrets", name="name"),
+        example={"value": "correct horse"},
+        errors=(404, *STORE_ERRORS),
+    )
+    async def set_job_secret(
+        self, name: JobName, secret: DeclaredSecret, body: SecretValue
+    ) -> SecretStored:
+        """Set a secret of a job."""
+        job = await self._jobs.get(name)
+        await self._secrets.set(job, secret, body.value)
+        await self._unblock(job.metadata.name)
+        return SecretStored(secret)
+
+    @delete(
+        "/api/v1/jobs/{name}/secrets/{secret}",
+        needs("delete", "jobs/secrets", name="name"),
+        errors=STORE_ERRORS,
+    )
+    async def remove_job_secret(self, name: JobName, secret: DeclaredSecret) -> Deleted:
+        """Remove the value of a secret."""
+        return Deleted(await self._secrets.remove(name, secret))
+
+    @post("/api/v1/job-secrets/encrypt-again", needs("update", "jobs/secrets"), errors=STORE_ERRORS)
+    async def encrypt_job_secrets_again(self) -> EncryptedAgain:
+        """Encrypt all secrets again, with the current key of jobs."""
+        return EncryptedAgain(await self._rotate_keys())

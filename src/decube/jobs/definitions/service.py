@@ -1,0 +1,164 @@
+"""Creates, reads, updates and deletes job definitions in the store."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from decube.jobs.definitions.secrets import JOB_SECRETS
+from decube.jobs.definitions.step_jobs import read_step_jobs
+from decube.jobs.definitions.step_validation import steps_weight, validate_steps
+from decube.jobs.definitions.validation import (
+    parameters_weight,
+    validate_definition,
+    validate_job,
+    validate_job_name,
+)
+from decube.jobs.types import Job, JobSpec
+from decube.kit.clock import Clock, SystemClock
+from decube.kit.errors import AlreadyExists, Conflict, Corrupt, Invalid, NotFound
+from decube.kit.ids import Ids, RandomIds
+from decube.kit.offload import offload
+from decube.kit.tasks import cooperative_batches
+from decube.model.metadata import ObjectMeta, ResourceVersion, parse_resource_version
+from decube.model.names import Name, Namespace
+from decube.model.selector import EVERYTHING, Selector
+from decube.objects.kind import Kind
+from decube.objects.objects import Companions, Objects
+from decube.objects.pagination import ListQuery, Page
+from decube.store.pages import READS_PER_TRANSACTION, read_ranges
+from decube.store.types import Delete, KeyRange, RangeRequest
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Iterable
+
+    from decube.objects.codec import UnreadableRows
+    from decube.store.protocol import Store
+
+JOBS: Final = Kind(
+    "jobs", "job", Job, validate_definition, is_namespaced=False, check_name=validate_job_name
+)
+_NO_NAMESPACE: Final = Namespace("")
+_CLOCK: Final = SystemClock()
+_IDS: Final = RandomIds()
+
+
+class DefinitionService:
+    """CRUD operations on job definitions."""
+
+    def __init__(
+        self, store: Store, unreadable: UnreadableRows, *, clock: Clock = _CLOCK, ids: Ids = _IDS
+    ) -> None:
+        self._store = store
+        self._objects = Objects(store, JOBS, unreadable, clock=clock, ids=ids)
+        self._secrets = Objects(store, JOB_SECRETS, unreadable, clock=clock, ids=ids)
+
+    async def create(self, name: str, spec: JobSpec, labels: dict[str, str]) -> Job:
+        """Publish a job. Raises `Invalid` and `AlreadyExists`."""
+        job = Job(ObjectMeta(name=Name(name), labels=labels), spec)
+        await self._validate(job)
+        # A job never gets the secrets of a deleted one with the same name.
+        leftovers = Delete(KeyRange(self._secrets.key(_NO_NAMESPACE, name)))
+        return await self._objects.create(job, companions=Companions(writes=(leftovers,)))
+
+    async def get(self, name: str) -> Job:
+        """Read a job. Raises `NotFound`, `Invalid` and `Corrupt`."""
+        try:
+            return await self._objects.get(_NO_NAMESPACE, name)
+        except NotFound as error:
+            error.details = {"hint": "`decube jobs list` shows the published jobs"}
+            raise
+
+    async def list(
+        self, selector: Selector = EVERYTHING, *, limit: int = 0, continue_token: str = ""
+    ) -> Page[Job]:
+        """Read a page of jobs. Raises `Invalid` and `Compacted`."""
+        return await self._objects.list(
+            ListQuery(namespace=None, selector=selector, limit=limit, continue_token=continue_token)
+        )
+
+    async def scan(self) -> AsyncIterator[Job]:
+        """Yield all jobs, reading one page at a time."""
+        async for jobs in self._objects.pages():
+            for job in jobs:
+                yield job
+
+    async def possible_workflows(self, names: Iterable[str]) -> set[str]:
+        """Return those of the named jobs that may have steps, without decoding any."""
+        found: set[str] = set()
+        async for batch in cooperative_batches(names, READS_PER_TRANSACTION):
+            reads = [RangeRequest(range=KeyRange(f"{JOBS.root}{name}".encode())) for name in batch]
+            for name, read in zip(batch, await read_ranges(self._store, reads), strict=True):
+                if read.kvs and b'"steps"' in read.kvs[0].value:
+                    found.add(name)
+        return found
+
+    async def update(
+        self, name: str, spec: JobSpec, labels: dict[str, str], *, resource_version: str = ""
+    ) -> Job:
+        """Replace the definition of a job, only at `resource_version` if that is given.
+
+        Queued runs keep the old definition, except for `max_running`. Raises `NotFound`,
+        `Conflict`, `Invalid` and `Corrupt`.
+        """
+        expected = parse_resource_version(resource_version) if resource_version else None
+        await self._validate(Job(ObjectMeta(name=Name(name), labels=labels), spec))
+        return await self._objects.update(
+            _NO_NAMESPACE, name, lambda job: _with_definition(job, spec, labels), expected=expected
+        )
+
+    async def preview_create(self, name: str, spec: JobSpec, labels: dict[str, str]) -> Job:
+        """Return the job that `create` would store, or raise its error."""
+        job = Job(ObjectMeta(name=Name(name), labels=labels), spec)
+        await self._validate(job)
+        with suppress(NotFound):
+            await self.get(name)
+            raise AlreadyExists(f"job {name} already exists")
+        return job
+
+    async def preview_update(
+        self, name: str, spec: JobSpec, labels: dict[str, str], *, resource_version: str = ""
+    ) -> Job:
+        """Return the job that `update` would store, at its old version, or raise its error."""
+        expected = parse_resource_version(resource_version) if resource_version else None
+        await self._validate(Job(ObjectMeta(name=Name(name), labels=labels), spec))
+        job = await self.get(name)
+        if expected is not None and expected != job.metadata.resource_version:
+            raise Conflict(f"job {name} is not at resource version {resource_version}")
+        return _with_definition(job, spec, labels)
+
+    async def delete(self, name: str, *, resource_version: str = "") -> bool:
+        """Delete a job with its secrets. Return whether it existed.
+
+        Its runs continue, except those that still need a secret. Raises `Conflict` and `Invalid`.
+        """
+        expected = parse_resource_version(resource_version) if resource_version else None
+        secrets_version = await self._secrets_resource_version(name)
+        is_deleted = await self._objects.delete(_NO_NAMESPACE, name, expected=expected)
+        if is_deleted and secrets_version is not None:
+            # A conflict means that they belong to a new job of the same name by now.
+            with suppress(Conflict):
+                await self._secrets.delete(_NO_NAMESPACE, name, expected=secrets_version)
+        return is_deleted
+
+    async def _validate(self, job: Job) -> None:
+        """Validate a job, in a worker thread if that is expensive. Raises `Invalid`."""
+        spec = job.spec
+        await offload(len(job.metadata.labels) + parameters_weight(spec), validate_job, job)
+        await offload(steps_weight(spec), validate_steps, spec)
+        if spec.steps:
+            await read_step_jobs(job.metadata.name, spec, self.get)
+
+    async def _secrets_resource_version(self, name: str) -> ResourceVersion | None:
+        try:
+            secrets = await self._secrets.get(_NO_NAMESPACE, name)
+        except (NotFound, Corrupt, Invalid):
+            return None
+        return secrets.metadata.resource_version
+
+
+def _with_definition(job: Job, spec: JobSpec, labels: dict[str, str]) -> Job:
+    metadata = msgspec.structs.replace(job.metadata, labels=labels)
+    return msgspec.structs.replace(job, metadata=metadata, spec=spec)

@@ -1,0 +1,269 @@
+"""The pod backend that runs each attempt as a Job in a Kubernetes cluster.
+
+The environment is in a Secret, so users who may read pods do not see it. If no supervisor removes
+the Job and the Secret, the cluster does: by `ttlSecondsAfterFinished` and an owner reference.
+
+A pod shares no directory with its executor. So it has no files, and its outputs are its termination
+message.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from decube.jobs.executor.runtimes.interface import EXCHANGE, OUTPUTS
+from decube.jobs.executor.runtimes.kubernetes_api import NamespaceClient, PodLogFollower
+from decube.jobs.executor.runtimes.kubernetes_command import command_for_kubelet, reference_warnings
+from decube.kit.backoff import Backoff
+from decube.kit.errors import Conflict, DecubeError, Denied, Internal, NotFound, Unavailable
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Callable
+    from pathlib import Path
+
+    from decube.jobs.executor.supervisor.protocol import StartRequest
+
+_OWNER_LABEL: Final = "decube.io/executor"
+_JOB_LABEL: Final = "app.kubernetes.io/job"
+_TTL_AFTER_FINISHED_S: Final = 3600
+_DEADLINE_MARGIN_S: Final = 300
+_CONTAINER: Final = "job"
+_GRACE_S: Final = 10
+_MESSAGE_BYTES_MAX: Final = 4096
+"""The kubelet cuts a termination message to this size."""
+_REMOVE_TRIES_MAX: Final = 20
+_LOG_TRIES_MAX: Final = 8
+# A pod in these states never starts. The first failure of a pull can be temporary.
+_FATAL_WAITING_REASONS: Final = frozenset(
+    {"ImagePullBackOff", "InvalidImageName", "CreateContainerError", "CreateContainerConfigError"}
+)
+_REPORTED_WAITING_REASONS: Final = frozenset({"ErrImagePull", *_FATAL_WAITING_REASONS})
+Json = dict[str, Any]
+
+
+class KubernetesSettings(NamedTuple):
+    """The namespace and options with which an executor creates Kubernetes Jobs."""
+
+    kubeconfig: str  # kube_config
+    context: str  # kube_context
+    namespace: str  # default_namespace
+    service_account: str  # service_account_name
+    annotations: dict[str, str]  # job_pod_annotations
+
+
+class KubernetesBackend:
+    """Manages one executor's Jobs in a Kubernetes namespace."""
+
+    def __init__(self, settings: KubernetesSettings, owner: str) -> None:
+        self.settings = settings
+        self.owner = owner
+        self.cluster = NamespaceClient(settings.kubeconfig, settings.context, settings.namespace)
+
+    async def open(self) -> None:
+        """Delete Jobs left by a killed supervisor process; this also checks the credentials."""
+        selector = f"{_OWNER_LABEL}={self.owner}"
+        try:
+            job_list = await self.cluster.request(
+                "GET", self.cluster.path("jobs"), labelSelector=selector
+            )
+            for job in job_list["items"]:
+                await remove_job(self.cluster, job["metadata"]["name"])
+        except Denied as error:
+            raise Unavailable(
+                f"the cluster rejects this executor: {error.message}",
+                hint="it needs the rights in docs/howto/executors.md",
+            ) from error
+        except DecubeError as error:
+            raise Unavailable(error.message, hint="check --kubeconfig and --context") from error
+
+    def create(self, request: StartRequest, directory: Path) -> KubernetesJob:
+        """Return an object that will run an attempt as a Kubernetes Job, without creating it."""
+        return KubernetesJob(self, request, directory.with_name(EXCHANGE) / OUTPUTS)
+
+    async def close(self) -> None:
+        """Close the connections to the API server."""
+        await self.cluster.close()
+
+
+class KubernetesJob:
+    """The Kubernetes Job and Secret of one attempt."""
+
+    def __init__(self, backend: KubernetesBackend, request: StartRequest, outputs: Path) -> None:
+        self._outputs = outputs
+        self._message_path = request["environment"].get("DECUBE_OUTPUTS")
+        self._backend = backend
+        self._cluster = backend.cluster
+        self._request = request
+        self._name = "decube-" + request["id"].replace(".", "-")
+        self._pod: Json = {}
+        self._is_deleted = False
+        self._note: Callable[[str], None] = lambda _: None
+
+    async def prepare(self, note: Callable[[str], None]) -> None:
+        """Create the Secret with the attempt's environment variables."""
+        self._note = note
+        for warning in reference_warnings(self._request["command"], self._request["environment"]):
+            note(warning)
+        secret = {
+            "metadata": {"name": self._name, "labels": {_OWNER_LABEL: self._backend.owner}},
+            "stringData": self._request["environment"],
+        }
+        with suppress(Conflict):  # the response to an earlier request was lost
+            await self._cluster.request("POST", self._cluster.path("secrets"), secret)
+
+    async def start(self) -> None:
+        """Create the Job, and make it the owner of the Secret."""
+        try:
+            job = await self._cluster.request("POST", self._cluster.path("jobs"), self._manifest())
+        except Conflict:  # as above
+            job = await self._cluster.request("GET", self._cluster.path("jobs", self._name))
+        owner = {"apiVersion": "batch/v1", "kind": "Job", "name": self._name}
+        owned = {"metadata": {"ownerReferences": [owner | {"uid": job["metadata"]["uid"]}]}}
+        await self._cluster.request("PATCH", self._cluster.path("secrets", self._name), owned)
+
+    def _manifest(self) -> Json:
+        request, settings = self._request, self._backend.settings
+        limits = {"memory": request["memory_bytes"], "cpu": request["cpus"]}
+        container: Json = {
+            "name": _CONTAINER,
+            "image": request["image"],
+            "envFrom": [{"secretRef": {"name": self._name}}],
+            "resources": {"limits": {name: str(limit) for name, limit in limits.items() if limit}},
+        }
+        if request["command"]:
+            container["command"] = command_for_kubelet(request["command"])
+        if self._message_path:
+            container["terminationMessagePath"] = self._message_path
+        pod: Json = {
+            "restartPolicy": "Never",
+            "terminationGracePeriodSeconds": _GRACE_S,
+            "containers": [container],
+        }
+        if settings.service_account:
+            pod["serviceAccountName"] = settings.service_account
+        metadata: Json = {
+            "labels": {_OWNER_LABEL: self._backend.owner, _JOB_LABEL: self._name},
+            "annotations": settings.annotations,
+        }
+        spec: Json = {
+            "backoffLimit": 0,  # the server decides about retries
+            "ttlSecondsAfterFinished": _TTL_AFTER_FINISHED_S,
+            "template": {"metadata": metadata, "spec": pod},
+        }
+        if request["timeout_s"]:
+            # Only a backstop: a live supervisor stops the Job earlier.
+            spec["activeDeadlineSeconds"] = round(request["timeout_s"]) + _DEADLINE_MARGIN_S
+        return {"metadata": metadata | {"name": self._name}, "spec": spec}
+
+    async def output(self) -> AsyncIterator[bytes]:
+        """Follow the pod's log until its container has terminated."""
+        await self._wait_for_container()
+        path = self._cluster.path("pods", self._pod["metadata"]["name"])
+        log, backoff = PodLogFollower(self._cluster, path, _CONTAINER), Backoff()
+        while True:
+            has_ended = self._has_pod_ended()
+            async for data in log.read():
+                yield data
+            if has_ended and not log.problem:
+                return
+            if has_ended and backoff.failures > _LOG_TRIES_MAX:
+                self._note(f"the log is incomplete: {log.problem}")
+                return
+            await backoff.pause()
+            await self._refresh_pod()
+
+    async def _wait_for_container(self) -> None:
+        """Wait until the container has started. Raises `Internal` if it never will."""
+        backoff, noted = Backoff(), ""
+        while not self._has_pod_ended() and "running" not in self._state():
+            waiting = self._state().get("waiting", {})
+            reason = waiting.get("reason", "")
+            message = (
+                f"{reason}: {waiting.get('message', '')}"
+                if reason in _REPORTED_WAITING_REASONS
+                else ""
+            )
+            if reason in _FATAL_WAITING_REASONS:
+                raise Internal(f"cannot start {self._request['image']}: {message or noted}")
+            message = message or self._pod_scheduled_message()
+            if message and message != noted:
+                self._note(message)
+                noted = message
+            await backoff.pause()
+            await self._refresh_pod()
+
+    async def _refresh_pod(self) -> None:
+        """Refresh the Job's pod from the API server. A deleted pod keeps its last known state."""
+        selector = f"{_JOB_LABEL}={self._name}"
+        with suppress(Unavailable):
+            pods = await self._cluster.request(
+                "GET", self._cluster.path("pods"), labelSelector=selector
+            )
+            self._is_deleted = bool(self._pod) and not pods["items"]
+            self._pod = (pods["items"] or [self._pod])[0]
+
+    def _state(self) -> Json:
+        """Return the state of the container: `waiting`, `running` or `terminated`."""
+        containers = self._pod.get("status", {}).get("containerStatuses") or ()
+        # A webhook can inject other containers.
+        own = (container for container in containers if container["name"] == _CONTAINER)
+        return next((container.get("state", {}) for container in own), {})
+
+    def _has_pod_ended(self) -> bool:
+        is_failed = self._pod.get("status", {}).get("phase") == "Failed"
+        return self._is_deleted or "terminated" in self._state() or is_failed
+
+    def _pod_scheduled_message(self) -> str:
+        conditions = self._pod.get("status", {}).get("conditions") or []
+        scheduled = (condition for condition in conditions if condition["type"] == "PodScheduled")
+        return next((condition.get("message", "") for condition in scheduled), "")
+
+    async def result(self) -> tuple[int | None, str]:
+        """Return the container's exit code, or the reason why there is none."""
+        terminated, status = self._state().get("terminated"), self._pod.get("status", {})
+        if terminated is None:
+            return None, status.get("message") or status.get("reason") or "its pod was deleted"
+        if terminated.get("reason") == "OOMKilled":
+            limit = self._request["memory_bytes"]
+            return terminated["exitCode"], f"it used more than its limit of {limit} bytes of memory"
+        message = terminated.get("message", "")
+        # With another reason the container has not run, and the message is the kubelet's.
+        if not self._message_path or terminated.get("reason") not in ("Completed", "Error"):
+            return terminated["exitCode"], message
+        if len(message.encode()) >= _MESSAGE_BYTES_MAX:
+            reason = f"on Kubernetes, $DECUBE_OUTPUTS must be below {_MESSAGE_BYTES_MAX} bytes"
+            return terminated["exitCode"] or None, reason
+        self._outputs.write_bytes(message.encode())
+        return terminated["exitCode"], ""
+
+    async def stop(self, grace_s: float) -> None:
+        """Stop the pod: by `activeDeadlineSeconds`, which keeps the exit code, or by deletion."""
+        if not self._pod:
+            await remove_job(self._cluster, self._name)
+            self._is_deleted = True
+            return
+        path = self._cluster.path("pods", self._pod["metadata"]["name"])
+        if grace_s:
+            await self._cluster.request("PATCH", path, {"spec": {"activeDeadlineSeconds": 1}})
+        else:  # 0 would delete the object although the container may still run
+            await self._cluster.request("DELETE", path, gracePeriodSeconds="1")
+
+    async def remove(self) -> None:
+        """Remove the Job with its pod, and the Secret."""
+        await remove_job(self._cluster, self._name, is_running="terminated" not in self._state())
+
+
+async def remove_job(cluster: NamespaceClient, name: str, *, is_running: bool = True) -> None:
+    """Delete a Job and its Secret, and wait until a running pod is gone."""
+    policy = "Foreground" if is_running else "Background"
+    with suppress(NotFound):
+        await cluster.request("DELETE", cluster.path("secrets", name))
+    backoff = Backoff()
+    with suppress(NotFound):
+        await cluster.request("DELETE", cluster.path("jobs", name), propagationPolicy=policy)
+        while is_running:
+            await cluster.request("GET", cluster.path("jobs", name))
+            if backoff.failures > _REMOVE_TRIES_MAX:
+                raise Unavailable(f"the pod of {name} does not end")
+            await backoff.pause()

@@ -1,0 +1,93 @@
+"""Delivers one notification by webhook, Slack or mail."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from ipaddress import ip_network
+from typing import TYPE_CHECKING
+
+from decube.jobs.definitions.webhook_urls import parse_webhook_url
+from decube.jobs.notifications.mail import MailServer
+from decube.jobs.notifications.messages import mail_message, slack_body, webhook_body
+from decube.jobs.notifications.webhooks import DIRECT, THROUGH_PROXY, WebhookClient
+from decube.jobs.webhook_signatures import signature_headers
+from decube.kit.errors import Invalid
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+    from datetime import datetime
+
+    from decube.config.sections.jobs import NotificationSettings
+    from decube.jobs.notifications.events import AwaitedApproval
+    from decube.jobs.runs.types import Run
+    from decube.jobs.types import Notification
+
+    SecretOf = Callable[[str, str], Awaitable[str]]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NotificationDelivery:
+    """Renders a notification and sends it over the receiver's channel.
+
+    `secret_of` returns the value of a job's secret, or "". `signing_secret` signs webhooks. Without
+    a `mail_server`, mail is rejected.
+    """
+
+    poster: WebhookClient
+    secret_of: SecretOf
+    signing_secret: str = ""
+    mail_server: MailServer | None = None
+    mail_sender: str = ""
+
+    async def send(
+        self,
+        run: Run,
+        receiver: Notification,
+        message_id: str,
+        now: datetime,
+        awaited: AwaitedApproval | None = None,
+    ) -> None:
+        """Send a notification, and return once the receiver has accepted it.
+
+        It announces the `awaited` approval, or else the end or loss of the run.
+
+        Raises `Unavailable` for a temporary failure, and `Invalid` or `Denied` for a permanent one.
+        """
+        if receiver.type == "mail":
+            if self.mail_server is None:
+                raise Invalid("no mail is sent: set jobs.notifications.mail_server")
+            mail = mail_message(run, self.mail_sender, receiver.to, message_id, awaited)
+            await self.mail_server.send(mail)
+            return
+        url = receiver.to
+        if receiver.secret:
+            # A secret from a file keeps its line break and byte-order mark.
+            url = (await self.secret_of(run.spec.job, receiver.secret)).strip("\ufeff\r\n")
+        target = parse_webhook_url(
+            url, f"the secret {receiver.secret}" if receiver.secret else "the URL"
+        )
+        if receiver.type == "slack":
+            await self.poster.post(target, {}, slack_body(run, awaited))
+            return
+        body = webhook_body(run, awaited)
+        headers = signature_headers(self.signing_secret, message_id, now, body)
+        await self.poster.post(target, headers, body)
+
+
+def delivery_of(settings: NotificationSettings, secret_of: SecretOf) -> NotificationDelivery:
+    """Create the delivery from the settings in `jobs.notifications`."""
+    mail_server = None
+    if settings.mail_server:
+        mail_server = MailServer(
+            url=settings.mail_server,
+            username=settings.mail_username,
+            password=settings.mail_password,
+        )
+    allowed = [ip_network(network) for network in settings.allowed_networks]
+    return NotificationDelivery(
+        poster=WebhookClient(allowed, THROUGH_PROXY if settings.use_proxy else DIRECT),
+        secret_of=secret_of,
+        signing_secret=settings.signing_secret,
+        mail_server=mail_server,
+        mail_sender=settings.mail_sender,
+    )

@@ -1,0 +1,105 @@
+"""The concurrency limits of queued runs, with the current `max_running` of their jobs.
+
+A run stores the limits of the definition with which it was queued. `max_running` follows later
+changes, so that an operator can throttle or drain a queue. Limits by label stay: they protect what
+the stored command works on, and a workflow passes them on to its steps.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from decube.jobs.definitions.service import JOBS
+from decube.jobs.runs.storage import RUNS
+from decube.kit.errors import Corrupt
+from decube.kit.text import escape_bytes
+from decube.objects.cache import Cache
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from decube.jobs.runs.dispatch.summary import RunSummary
+    from decube.objects.cache_storage import Entry
+    from decube.store.protocol import Store
+    from decube.store.types import KeyValue
+
+
+class _JobSpecSummary(msgspec.Struct, frozen=True):
+    max_running: int = 0
+
+
+class _JobSummary(msgspec.Struct, frozen=True):
+    spec: _JobSpecSummary = _JobSpecSummary()
+
+
+class CurrentLimits:
+    """Finds the limits that apply to a run now. `jobs` has the `max_running` of each job."""
+
+    def __init__(self, store: Store, runs: Cache[RunSummary]) -> None:
+        self.jobs: Cache[int] = Cache(store, JOBS.scope(), view=_max_running_of)
+        self._runs = runs
+
+    def of(self, run: Entry[RunSummary]) -> Mapping[str, int]:
+        """Return the size of each concurrency limit that a run needs to start, by name."""
+        spec = run.view.spec
+        limit = f"job/{spec.job}"
+        job, stored = self._job(spec.job), spec.limits.get(limit, 0)
+        if job is None or job.view == stored or spec.is_inline:
+            return spec.limits
+        size = job.view
+        # A run can be newer than the cache of jobs, so then the lower limit applies.
+        if stored and job.row.mod_revision < self._outermost(run).row.create_revision:
+            size = min(size or stored, stored)
+        return {name: size for name, size in {**spec.limits, limit: size}.items() if size}
+
+    def held_by(self, run: Entry[RunSummary]) -> list[str]:
+        """Return the limits in which a run takes room."""
+        held = [limit_of_slot(slot) for slot in run.view.status.slots]
+        if self.max_running(limit := job_limit_without_slot(run.view)):
+            held.append(limit)
+        return held
+
+    def max_running(self, limit: str) -> int:
+        """Return the current size of the limit of a job; 0 without one, and for other limits."""
+        kind, _, name = limit.partition("/")
+        return job.view if kind == "job" and (job := self._job(name)) else 0
+
+    def has_job(self, name: str) -> bool:
+        """Return whether a job is published."""
+        return self._job(name) is not None
+
+    def _job(self, name: str) -> Entry[int] | None:
+        return self.jobs.get(f"{JOBS.root}{name}".encode())
+
+    def _outermost(self, run: Entry[RunSummary]) -> Entry[RunSummary]:
+        """Return the run that was queued with the definition of this one: its top workflow."""
+        while parent := self._runs.get(f"{RUNS.root}{run.view.spec.parent}".encode()):
+            run = parent
+        return run
+
+
+def limit_of_slot(slot: str) -> str:
+    """Return the name of the concurrency limit to which a slot belongs."""
+    return slot.rpartition("/")[0]
+
+
+def job_limit_without_slot(run: RunSummary) -> str:
+    """Return the limit of a run's job if the run counts toward it but has no slot, or ""."""
+    if run.status.state == "PENDING" or run.spec.is_inline:
+        return ""
+    has_slot = any(slot.startswith("job/") for slot in run.status.slots)
+    return "" if has_slot else f"job/{run.spec.job}"
+
+
+def job_name_of(job: Entry[int]) -> str:
+    """Return the name of a cached job."""
+    return job.row.key[len(JOBS.root) :].decode(errors="replace")
+
+
+def _max_running_of(row: KeyValue) -> int:
+    try:
+        return msgspec.json.decode(row.value, type=_JobSummary).spec.max_running
+    except msgspec.DecodeError as error:
+        raise Corrupt(f"the stored job {escape_bytes(row.key)} cannot be read: {error}") from error

@@ -1,0 +1,60 @@
+"""Decides which executors can take a run, by comparing one set of labels.
+
+An executor's name and features become labels too, under keys that no real label can have. So the
+queue needs no other rule for runs that are bound to a machine or need a newer executor.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from decube.jobs.protocol import FILES_FEATURE, OUTPUTS_FEATURE
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping, Sequence
+
+    from decube.jobs.types import InputFile, Task
+
+_NAME_KEY: Final = " name"
+_FEATURE_PREFIX: Final = " feature "
+
+
+def required_features(task: Task, inputs: Sequence[InputFile]) -> tuple[str, ...]:
+    """Return the features that an executor needs to run a task with these files."""
+    features = (OUTPUTS_FEATURE,) if task.outputs else ()
+    return (*features, FILES_FEATURE) if task.results or inputs else features
+
+
+def required_labels(
+    labels: Mapping[str, str], executor: str, features: Iterable[str]
+) -> dict[str, str]:
+    """Return the labels that an executor must offer to a run. `executor` "" means any."""
+    required = dict(labels)
+    for feature in features:
+        required[_FEATURE_PREFIX + feature] = ""
+    if executor:
+        required[_NAME_KEY] = executor
+    return required
+
+
+def no_executor_reason(
+    required: Mapping[str, str], executors: Mapping[str, Mapping[str, str]]
+) -> str:
+    """Return why none of the executors, by name, offers the required labels, or "" if one does."""
+    if (name := required.get(_NAME_KEY)) and name not in executors:
+        return f"executor {name} is not connected"
+    candidates = [executors[name]] if name else executors.values()
+    if any(required.items() <= offered.items() for offered in candidates):
+        return ""
+    if not candidates:
+        return "no executor is connected: start one with `decube executor start`"
+    labels = {key: value for key, value in required.items() if not key.startswith(" ")}
+    if not any(labels.items() <= offered.items() for offered in candidates):
+        missing = ", ".join(f"{key}={value}" for key, value in sorted(labels.items()))
+        subject = f"executor {name} lacks" if name else "no connected executor has"
+        return f"{subject} the labels {missing}"
+    features = ", ".join(
+        key.removeprefix(_FEATURE_PREFIX) for key in required if key.startswith(_FEATURE_PREFIX)
+    )
+    subject = f"executor {name} does not support" if name else "no matching executor supports"
+    return f"{subject} {features}: upgrade it, or use another runtime"

@@ -1,0 +1,104 @@
+"""Builds the child run that executes a step on one machine. No I/O.
+
+Secret arguments stay encrypted: a child gets its parent's ciphertext, and `secret_names` selects
+what its command sees.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from decube.jobs.definitions.arguments import ALL_VALUES_BYTES_MAX, resolve_arguments
+from decube.jobs.definitions.steps import in_execution_order, jobs_named_by, task_of_step
+from decube.jobs.runs.dispatch.matching import required_features
+from decube.jobs.runs.service import concurrency_limits
+from decube.jobs.runs.types import Run, RunRequest, RunSpec
+from decube.jobs.types import Job
+from decube.jobs.workflows.inputs import StepInputs
+from decube.kit.errors import Invalid
+from decube.model.metadata import ObjectMeta
+from decube.model.names import Name
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from decube.jobs.runs.types import StepStatus
+    from decube.jobs.types import Step
+
+
+def build_child(
+    parent: Run, step: Step, statuses: Mapping[str, StepStatus], machine: str, metadata: ObjectMeta
+) -> Run:
+    """Return the run of a step on `machine`, or on any executor if that is "". Raises `Invalid`."""
+    workflow = parent.spec
+    inputs = StepInputs(parent, step, statuses, machine)
+    spec = RunSpec(
+        job=workflow.job,
+        task=task_of_step(step, workflow.task, workflow.step_jobs),
+        arguments=inputs.variables,
+        secret_arguments=workflow.secret_arguments,
+        secret_names=workflow.secret_names,
+        user=workflow.user,
+        priority=workflow.priority,
+        inputs=tuple(inputs.files),
+        executor=machine,
+        parent=parent.metadata.name,
+        step=step.name,
+        is_inline=not step.job,
+    )
+    if step.job:
+        spec = _as_run_of_job(spec, step.job, parent)
+    size = sum(len(name) + len(value.encode()) for name, value in spec.arguments.items())
+    if size > ALL_VALUES_BYTES_MAX:
+        raise Invalid(
+            f"its variables have {size} bytes, at most {ALL_VALUES_BYTES_MAX} are allowed: pass a "
+            "file instead"
+        )
+    if not spec.is_workflow:
+        spec = replace(spec, features=required_features(spec.task, spec.inputs))
+    labels = workflow.step_jobs[step.job].labels if step.job else parent.metadata.labels
+    return Run(replace(metadata, labels=labels), spec)
+
+
+def _as_run_of_job(spec: RunSpec, name: str, parent: Run) -> RunSpec:
+    """Give a step's run the parameters, secrets, limits and receivers of the job that it names."""
+    workflow = parent.spec
+    named = workflow.step_jobs[name]
+    env_vars = named.spec.env_vars
+    declared = {parameter.name for parameter in env_vars.args}
+    # These were validated when the workflow was queued.
+    secret = tuple(argument for argument in workflow.secret_parameters if argument in declared)
+    plain = tuple(parameter for parameter in env_vars.args if parameter.name not in secret)
+    job = Job(
+        ObjectMeta(name=Name(name), labels=named.labels),
+        replace(named.spec, env_vars=replace(env_vars, args=plain)),
+    )
+    given = {key: value for key, value in spec.arguments.items() if key in declared}
+    held = (*workflow.held_limits, *workflow.limits)
+    spec = replace(
+        spec,
+        job=name,
+        arguments=resolve_arguments(job, given).plain,
+        secret_arguments=workflow.secret_arguments if secret else "",
+        secret_names=(*(needed.name for needed in env_vars.secrets), *secret),
+        inputs=tuple(file for file in spec.inputs if file.variable in ("", *declared)),
+        notify=named.spec.notify,
+        # A limit that an ancestor holds would never be free, so the steps take turns instead.
+        limits=dict(
+            (f"workflow/{parent.metadata.name}/{limit}", 1) if limit in held else (limit, size)
+            for limit, size in concurrency_limits(job, RunRequest(job=name)).items()
+        ),
+    )
+    if not named.spec.steps:
+        return spec
+    return replace(
+        spec,
+        is_workflow=True,
+        steps=in_execution_order(named.spec.steps),
+        step_jobs=jobs_named_by(named.spec.steps, workflow.step_jobs),
+        secret_parameters=secret,
+        held_limits=held,
+        earlier_users=workflow.earlier_users,
+    )

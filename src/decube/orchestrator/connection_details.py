@@ -1,0 +1,83 @@
+"""The public REST route from which clients learn the CA, and the addresses of all servers."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from decube.client.routes import KUBERNETES
+from decube.kit.errors import Unavailable
+from decube.kit.net.addresses import Address
+from decube.model.servers import ServerInfo
+from decube.serving.part import Part
+from decube.serving.rest.asgi import Scope
+from decube.serving.rest.permissions import PUBLIC_ROUTE
+from decube.serving.rest.routing import RestRoutes, RestStreams, get
+from decube.serving.rest.transport.connection import address_of, is_owner
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from decube.orchestrator.api_servers import PeerApiServerTracker
+    from decube.serving.node_info import NodeInfoSource
+
+
+class ConnectionDetails(msgspec.Struct, frozen=True, kw_only=True):
+    """The address of the Kubernetes API, and the certificate of its CA in PEM.
+
+    `kubeconfig` is the file that only the server's owner can read; "" for other machines.
+    `signs_rest` says whether that CA has also issued the certificates of the REST APIs. `servers`
+    are the running DeCube servers, the local one first. `is_available` is false while this
+    server cannot use its store.
+    """
+
+    address: str
+    certificate_authority: str
+    kubeconfig: str
+    signs_rest: bool
+    servers: tuple[ServerInfo, ...]
+    is_available: bool
+
+
+class ConnectionDetailsPart(Part):
+    """The server component that tells clients the address and CA of the Kubernetes API."""
+
+    def __init__(
+        self,
+        servers: PeerApiServerTracker,
+        ca_pem: str,
+        kubeconfig: Path,
+        node: NodeInfoSource,
+        *,
+        signs_rest: bool,
+    ) -> None:
+        self._node = node
+        self._signs_rest = signs_rest
+        self._servers = servers
+        self._ca_pem = ca_pem
+        self._kubeconfig = kubeconfig
+
+    def rest_routes(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
+        """Return the REST route that serves the address and CA of the Kubernetes API."""
+        return RestRoutes(self)
+
+    @get(KUBERNETES, PUBLIC_ROUTE)
+    async def get_kubernetes(self, scope: Scope) -> ConnectionDetails:
+        """Find the Kubernetes API.
+
+        `decube kubeconfig` writes the file for kubectl from this response. Executors and
+        logged-in commands learn from it which servers they can fail over to.
+        """
+        if self._servers.own is None:
+            raise Unavailable("the Kubernetes API is still starting")
+        client, (server, _) = address_of(scope), scope["server"] or ("", None)
+        is_local = is_owner(scope) or client == server or Address(client, 0).is_loopback
+        return ConnectionDetails(
+            address=str(Address(*self._servers.own)),
+            certificate_authority=self._ca_pem,
+            kubeconfig=str(self._kubeconfig) if is_local else "",
+            signs_rest=self._signs_rest,
+            servers=self._servers.cached_running_servers(),
+            is_available=not self._node.stopped(),
+        )

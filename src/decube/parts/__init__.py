@@ -1,1 +1,0 @@
-"""The features. Parts do not import each other."""

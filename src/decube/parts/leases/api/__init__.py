@@ -1,1 +1,0 @@
-"""Leases over REST and gRPC."""

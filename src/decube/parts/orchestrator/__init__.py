@@ -1,1 +1,0 @@
-"""The orchestrator: a Kubernetes-compatible control plane."""

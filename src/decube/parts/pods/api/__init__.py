@@ -1,1 +1,0 @@
-"""Pods over REST and gRPC."""

@@ -1,1 +1,0 @@
-"""Replication over REST and gRPC."""

@@ -1,0 +1,382 @@
+"""The operations on snapshots, for REST, gRPC and the schedule.
+
+One snapshot is created at a time, and one restored: another request gets a `Conflict` with the id
+of the first. A creation is a task of this service and continues if its caller is cancelled. `close`
+ends it and removes its chunks. An anonymous creation blocks no other one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import msgspec
+import structlog
+
+from decube.archives.location.distributed import DistributedLocation
+from decube.kit.errors import (
+    Closed,
+    Conflict,
+    Damaged,
+    Denied,
+    Invalid,
+    NotFound,
+    Unauthenticated,
+    Unavailable,
+)
+from decube.kit.tasks import cancel_and_wait
+from decube.model.names import quoted
+from decube.model.timestamps import rfc3339
+from decube.snapshots.activity import Activities, Activity, progress_of, view_of
+from decube.snapshots.anonymous import REMEDY, limit_error, prefer_trusted
+from decube.snapshots.damage import DamagedSnapshots
+from decube.snapshots.manifest import SNAPSHOT_FORMAT
+from decube.snapshots.reads import SnapshotReads, damaged_manifest_result
+from decube.snapshots.tar_archive import archive_size, unpack
+from decube.snapshots.types import SnapshotKind, validate_draft
+from decube.snapshots.writer import SnapshotWriter
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Sequence
+
+    from decube.model.recovery import Consequence
+    from decube.snapshots.dependencies import SnapshotDependencies, SnapshotOptions
+    from decube.snapshots.types import SnapshotProgress, SnapshotVerification, SnapshotView
+    from decube.store.types import Revision
+
+PAGE_LIMIT_DEFAULT: Final = 100
+PAGE_LIMIT_MAX: Final = 1000
+_SEARCHED_PAGES_MAX: Final = 10
+
+_log = structlog.get_logger("decube.snapshots")
+
+
+class SnapshotDraft(msgspec.Struct, frozen=True, kw_only=True):
+    """A snapshot to create. The default name contains the time."""
+
+    name: str = ""
+    metadata: dict[str, str] = {}
+    kind: SnapshotKind = "manual"
+    anonymous: bool = False
+
+
+class SnapshotPage(NamedTuple):
+    """Snapshots, newest first. `continue_token` is "" on the last page."""
+
+    snapshots: list[SnapshotView]
+    continue_token: str
+    unreadable: int
+
+
+class Download(NamedTuple):
+    """A snapshot as a tar stream, with its length."""
+
+    id: str
+    size_bytes: int
+    content: AsyncGenerator[bytes, None]
+
+
+class Snapshots:
+    """The snapshot service of one store and one location."""
+
+    def __init__(self, dependencies: SnapshotDependencies, options: SnapshotOptions) -> None:
+        self.index = dependencies.index
+        self.metrics = dependencies.metrics
+        self.damaged = DamagedSnapshots(self.index)
+        self._source = dependencies.source
+        self._clock = dependencies.clock
+        self._ids = dependencies.ids
+        self._check_role = dependencies.check_role
+        self._writer = SnapshotWriter(
+            dependencies.source,
+            dependencies.index,
+            options.form,
+            options.tool_version,
+            dependencies.keys,
+        )
+        self._activities = Activities()
+        self._reads = SnapshotReads(
+            dependencies, self._activities, self.damaged, options.identity_file
+        )
+        self._tasks: set[asyncio.Task[SnapshotView]] = set()
+        self._uploading: set[str] = set()
+        self._closed = False
+        self._anonymous_limits = options.anonymous
+        self._anonymous_admission = asyncio.Lock()
+        self.anonymous_rejection = ""
+        """Why the last anonymous snapshot was rejected; "" once a client has got one."""
+
+    @property
+    def own_ids(self) -> Collection[str]:
+        """The ids of the snapshots that this server is writing."""
+        creating = {activity.id for activity in self._activities.running("creating")}
+        return creating | self._uploading
+
+    async def admit(self, draft: SnapshotDraft) -> tuple[SnapshotView, asyncio.Task[SnapshotView]]:
+        """Like `begin`, but raises `Unauthenticated` for an anonymous snapshot beyond a limit."""
+        if not draft.anonymous:
+            if draft.kind == "manual":
+                self.anonymous_rejection = ""  # the client may have got its token
+            return self.begin(draft)
+        validate_draft(draft.name, draft.metadata)
+        async with self._anonymous_admission:
+            # First, so that the listing has every earlier one.
+            self._activities.reject_while("creating", anonymous=True)
+            try:
+                await self._make_room_for_anonymous()
+            except Unauthenticated as error:
+                self.anonymous_rejection = error.message
+                raise
+            self.anonymous_rejection = ""
+            view, task = self.begin(draft)
+        _log.warning("a client without credentials creates a snapshot", id=view.id, hint=REMEDY)
+        return view, task
+
+    async def _make_room_for_anonymous(self) -> None:
+        """Delete expired anonymous snapshots if a new one needs it. Raises `Unauthenticated`."""
+        status = await self._source.status()
+        # Several stores can share a location; each counts and deletes only its own snapshots.
+        cluster_id = f"{status.cluster_id:016x}"
+        own = [manifest for manifest in await self.index.all() if manifest.cluster_id == cluster_id]
+        limits, now = self._anonymous_limits, self._clock.now()
+        for snapshot_id in await limits.plan_room(own, status.db_size_in_use_bytes, now):
+            try:
+                await self.delete(snapshot_id)
+            except Denied as error:  # credentials for backups often cannot delete
+                raise limit_error("the location denies deleting an old anonymous one") from error
+            _log.info("an old anonymous snapshot was deleted", id=snapshot_id)
+
+    def begin(self, draft: SnapshotDraft) -> tuple[SnapshotView, asyncio.Task[SnapshotView]]:
+        """Start creating a snapshot. Raises `Invalid`, and `Conflict` while another is created."""
+        validate_draft(draft.name, draft.metadata)
+        if self._closed:
+            raise Closed("the server is stopping")
+        self._activities.reject_while("creating", anonymous=draft.anonymous)
+        now = self._clock.now()
+        activity = self._activities.add(
+            Activity(
+                id=SNAPSHOT_FORMAT.new_id(now, self._ids),
+                phase="creating",
+                clock=self._clock,
+                name=draft.name or f"snapshot-{int(now.timestamp())}",
+                kind=draft.kind,
+                anonymous=draft.anonymous,
+                metadata=draft.metadata,
+                created_at=rfc3339(now),
+            )
+        )
+        task = asyncio.create_task(self._create(activity), name=f"snapshot-{activity.id}")
+        self._tasks.add(task)
+        task.add_done_callback(self._on_creation_done)
+        return activity.view(), task
+
+    async def create(self, draft: SnapshotDraft) -> SnapshotView:
+        """Create a snapshot and wait for it; see `admit`. A cancelled call does not end it."""
+        _, task = await self.admit(draft)
+        try:
+            return await asyncio.shield(task)
+        except asyncio.CancelledError:
+            if self._closed and task.cancelled():
+                raise Closed("the server is stopping") from None
+            raise
+
+    async def find(self, id_or_name: str) -> str:
+        """Return the id of the snapshot with this id or name.
+
+        Raises `NotFound`, `Unavailable` if a server that may have it does not respond, and
+        `Invalid` with the ids if several snapshots have that name.
+        """
+        if SNAPSHOT_FORMAT.is_id(id_or_name):
+            return id_or_name
+        views = [activity.view() for activity in self._activities.unfinished_creations()]
+        views += map(view_of, await self.index.all())
+        ids = prefer_trusted(
+            {view.id: view.anonymous is True for view in views if view.name == id_or_name}
+        )
+        if not ids:
+            location = self.index.location
+            if isinstance(location, DistributedLocation) and (
+                servers := location.unreachable_servers()
+            ):
+                raise Unavailable(
+                    f"cannot find the snapshot {quoted(id_or_name)}: "
+                    f"server {', '.join(servers)} is unreachable, and may have it",
+                    hint="try again when it is back",
+                )
+            raise self.index.absent_error(
+                f"there is no snapshot with the id or name {quoted(id_or_name)}"
+            )
+        if len(ids) > 1:
+            listing = ", ".join(sorted(ids, reverse=True))
+            raise Invalid(
+                f"{len(ids)} snapshots have the name {quoted(id_or_name)}: use an id ({listing})",
+                field="id",
+                reason="ambiguous_name",
+            )
+        return ids.pop()
+
+    async def get(self, snapshot_id: str) -> SnapshotView:
+        """Return a snapshot, or an unfinished one of this server. Raises `NotFound`, `Damaged`."""
+        snapshot_id = await self.find(snapshot_id)
+        activity = self._activities.newest(snapshot_id)
+        unfinished = activity if activity in self._activities.unfinished_creations() else None
+        # The manifest exists a moment before the creation ends, when a deletion would conflict.
+        if unfinished is not None and unfinished.outcome == "running":
+            return unfinished.view()
+        try:
+            return view_of(await self.index.get(snapshot_id), self.damaged.error_of(snapshot_id))
+        except (NotFound, Unavailable):
+            if unfinished is None:
+                raise
+            return unfinished.view()
+
+    async def list(self, limit: int = 0, continue_token: str = "") -> SnapshotPage:
+        """List snapshots, newest first, including this server's running and failed creations."""
+        limit = limit or PAGE_LIMIT_DEFAULT
+        if not 0 < limit <= PAGE_LIMIT_MAX:
+            raise Invalid(f"limit {limit} is not 1 to {PAGE_LIMIT_MAX}", field="limit")
+        if continue_token and not SNAPSHOT_FORMAT.is_id(continue_token):
+            raise Invalid(
+                "continue is not a token of this list: start again without it", field="continue"
+            )
+        # In this order, a snapshot that is completed during the listing is in one of both.
+        unfinished = self._activities.unfinished_creations()
+        page = await self.index.page(limit, continue_token)
+        views = {
+            manifest.id: view_of(manifest, self.damaged.error_of(manifest.id))
+            for manifest in page.manifests
+        }
+        for activity in unfinished:
+            is_on_page = not continue_token or activity.id <= continue_token
+            is_pending = activity.outcome == "running" or activity.id not in views
+            if is_on_page and is_pending and activity.id > page.next_id:
+                views[activity.id] = activity.view()
+        ids = sorted(views, reverse=True)
+        next_token = ids[limit] if len(ids) > limit else page.next_id
+        return SnapshotPage([views[name] for name in ids[:limit]], next_token, len(page.unreadable))
+
+    async def list_own(self, limit: int = 0, continue_token: str = "") -> SnapshotPage:
+        """Like `list`, without other stores that share the location.
+
+        Pages are joined until one has a restorable snapshot that is not anonymous, so the result
+        can exceed `limit`.
+        """
+        # A failed attempt has no cluster id.
+        own = ("", f"{(await self._source.status()).cluster_id:016x}")
+        snapshots: list[SnapshotView] = []
+        unreadable = 0
+        for _ in range(_SEARCHED_PAGES_MAX):
+            views, continue_token, omitted = await self.list(limit, continue_token)
+            snapshots += (view for view in views if view.cluster_id in own)
+            unreadable += omitted
+            has_backup = any(view.is_restorable and not view.anonymous for view in snapshots)
+            if has_backup or not continue_token:
+                break
+        return SnapshotPage(snapshots, continue_token, unreadable)
+
+    async def progress(self, snapshot_id: str) -> SnapshotProgress:
+        """Return the progress of the latest operation on a snapshot. Raises `NotFound`."""
+        snapshot_id = await self.find(snapshot_id)
+        activity = self._activities.newest(snapshot_id)
+        if activity is not None and activity.outcome != "completed":
+            return activity.progress()
+        return progress_of(await self.index.get(snapshot_id))
+
+    async def delete(self, snapshot_id: str) -> bool:
+        """Delete a snapshot; return whether it existed. Raises `Conflict` while it is used."""
+        try:
+            snapshot_id = await self.find(snapshot_id)
+        except NotFound:
+            return False
+        self._activities.reject_while_in_use(snapshot_id)
+        if self._reads.is_downloading(snapshot_id):
+            raise Conflict(f"snapshot {snapshot_id} is in use (downloading): try again later")
+        forgotten = self._activities.forget(snapshot_id)
+        existed = await self.index.delete(snapshot_id) or forgotten
+        self.damaged.forget(snapshot_id)
+        if existed:
+            self.metrics.deleted()
+        return existed
+
+    async def verify(self, snapshot_id: str, *, anonymous: bool = False) -> SnapshotVerification:
+        """Read a whole snapshot and check every hash. Raises `NotFound` and `Exhausted`."""
+        snapshot_id = await self.find(snapshot_id)
+        try:
+            manifest = await self.index.get(snapshot_id)
+        except Damaged as error:
+            return damaged_manifest_result(snapshot_id, error)
+        if anonymous:
+            return await self._reads.verify_for_anonymous(manifest)
+        return await self._reads.verify(manifest)
+
+    async def preview(
+        self, snapshot_id: str, *, skip_hash_check: bool = False
+    ) -> Sequence[Consequence]:
+        """Return the consequences of a restore for runs and credentials. Raises like `restore`."""
+        self._check_role()
+        manifest = await self.index.get(await self.find(snapshot_id))
+        return await self._reads.preview(manifest, check_hashes=not skip_hash_check)
+
+    async def restore(
+        self,
+        snapshot_id: str,
+        *,
+        skip_hash_check: bool = False,
+        report: Callable[[Sequence[Consequence]], None] = lambda _: None,
+    ) -> Revision:
+        """Replace the store's data by a snapshot; return the new revision, after a `report`.
+
+        Raises `NotFound`, `Invalid` for a store without this operation, `Conflict` during another
+        restore, `Denied` without a key, `NotLeader` on a standby, and `Damaged`. Nothing has
+        changed after an error.
+        """
+        # First: a standby has another location, where the primary's snapshot does not exist.
+        self._check_role()
+        manifest = await self.index.get(await self.find(snapshot_id))
+        return await self._reads.restore(manifest, check_hashes=not skip_hash_check, report=report)
+
+    async def download(self, snapshot_id: str) -> Download:
+        """Return a snapshot as a tar stream. Raises `NotFound` and `Exhausted`."""
+        manifest = await self.index.get(await self.find(snapshot_id))
+        return Download(manifest.id, archive_size(manifest), self._reads.packed(manifest))
+
+    async def upload(self, snapshot_id: str, archive: AsyncIterator[bytes]) -> SnapshotView:
+        """Store the snapshot of an archive; see `archive.unpack` for its errors."""
+        SNAPSHOT_FORMAT.check_id(snapshot_id)
+        manifest = await unpack(snapshot_id, archive, self.index, self._uploading)
+        self.damaged.forget(snapshot_id)
+        return view_of(manifest)
+
+    async def close(self) -> None:
+        """Cancel the snapshot that is being created. Idempotent."""
+        self._closed = True
+        tasks = tuple(self._tasks)
+        await cancel_and_wait(*tasks)
+
+    async def _create(self, activity: Activity) -> SnapshotView:
+        try:
+            with activity:
+                manifest = await self._writer.run(activity)
+        except BaseException:
+            self.metrics.failed()
+            _log.warning(
+                "a snapshot failed", id=activity.id, kind=activity.kind, error=activity.error
+            )
+            raise
+        self.metrics.completed(manifest, self._clock.unix_s(), activity.elapsed_s)
+        _log.info(
+            "snapshot completed",
+            id=manifest.id,
+            kind=manifest.kind,
+            revision=manifest.etcd_revision,
+            size_bytes=manifest.size_bytes,
+            stored_bytes=manifest.stored_bytes,
+            duration_s=round(activity.elapsed_s, 3),
+        )
+        return view_of(manifest)
+
+    def _on_creation_done(self, task: asyncio.Task[SnapshotView]) -> None:
+        self._tasks.discard(task)
+        if not task.cancelled():
+            # `_create` has logged the error; a task must not end with one that is never read.
+            task.exception()

@@ -1,0 +1,104 @@
+"""An agent reads only what the pods of its node need."""
+
+from __future__ import annotations
+
+from tests.support.cost import calls_on_loop
+from tests.support.orchestrator.controllers import cluster
+
+from decube.access.users import User
+from decube.apiserver.auth.node_authorizer import NodeAuthorizer
+from decube.apiserver.http.request_info import ResourceRequest
+from decube.kube.kinds import (
+    NODES,
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    PODS,
+    VOLUME_ATTACHMENTS,
+    built_in_kind,
+)
+
+SECRETS = built_in_kind("v1", "Secret")
+COMMON = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
+
+
+def agent(node: str) -> User:
+    return User(name=f"system:node:{node}", groups=("system:nodes",), method="certificate")
+
+
+async def test_secrets_and_attachments_of_drivers_are_for_the_node_of_the_pod() -> None:
+    """A driver gets the Secrets that a volume names, which can be in any namespace."""
+    async with cluster() as running:
+        source = {
+            "driver": "disks.example.com",
+            "volumeHandle": "disk-1",
+            "nodeStageSecretRef": {"namespace": "storage", "name": "stage"},
+            "nodePublishSecretRef": {"namespace": "storage", "name": "publish"},
+            "controllerPublishSecretRef": {"namespace": "storage", "name": "controller"},
+        }
+        size = {"storage": "1Gi"}
+        volume = {"spec": {**COMMON, "capacity": size, "csi": source}}
+        await running.create(
+            PERSISTENT_VOLUMES, {"metadata": {"name": "disk", "namespace": ""}, **volume}
+        )
+        claim = {**COMMON, "resources": {"requests": size}, "volumeName": "disk"}
+        await running.create(
+            PERSISTENT_VOLUME_CLAIMS, {"metadata": {"name": "data"}, "spec": claim}
+        )
+        spec = {
+            "nodeName": "a",
+            "containers": [{"name": "main", "image": "any"}],
+            "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}],
+        }
+        await running.create(NODES, {"metadata": {"name": "a", "namespace": ""}})
+        await running.create(PODS, {"metadata": {"name": "web"}, "spec": spec})
+        await running.until(lambda: running.all(VOLUME_ATTACHMENTS), "the volume is attached")
+        attachment = running.all(VOLUME_ATTACHMENTS)[0]["metadata"]["name"]
+        access = NodeAuthorizer(running.caches)
+
+        def allowed(node: str) -> list[str]:
+            targets = [
+                ResourceRequest(SECRETS, "get", "storage", name)
+                for name in ("stage", "publish", "controller")
+            ]
+            targets += [
+                ResourceRequest(VOLUME_ATTACHMENTS, verb, name=attachment)
+                for verb in ("get", "update")
+            ]
+            return [
+                f"{target.verb} {target.kind.resource} {target.name}"
+                for target in targets
+                if access.allows(agent(node), target, {})
+            ]
+
+        assert allowed("a") == [
+            "get secrets stage",
+            "get secrets publish",
+            f"get volumeattachments {attachment}",
+        ]
+        assert allowed("b") == []
+
+
+async def test_other_pods_of_the_node_add_no_work() -> None:
+    """A changed role reauthorizes each watch of a Secret, and each check read all pods."""
+    async with cluster() as running:
+        await running.create(NODES, {"metadata": {"name": "a", "namespace": ""}})
+        access = NodeAuthorizer(running.caches)
+
+        async def calls_after(numbers: range) -> int:
+            for name in map(str, numbers):
+                spec = {
+                    "nodeName": "a",
+                    "containers": [{"name": "main", "image": "any"}],
+                    "imagePullSecrets": [{"name": name}],
+                }
+                await running.create(PODS, {"metadata": {"name": name}, "spec": spec})
+            target = ResourceRequest(SECRETS, "get", "default", name)
+            await running.until(lambda: access.allows(agent("a"), target, {}), "it is allowed")
+
+            async def authorize() -> None:
+                access.allows(agent("a"), target, {})
+
+            return await calls_on_loop(authorize)
+
+        few = await calls_after(range(2))
+        assert await calls_after(range(2, 40)) < 1.1 * few
