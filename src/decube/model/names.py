@@ -32,9 +32,7 @@ SUBDOMAIN_RULE = (
     "lower case letters, digits, '-' and '.', each part starting and ending with a letter or "
     f"digit, at most {SUBDOMAIN_LENGTH_MAX} characters"
 )
-PATH_NAME_RULE = (
-    f"printable characters without '/' and '%', at most {SUBDOMAIN_LENGTH_MAX}, not '.' or '..'"
-)
+PATH_NAME_RULE = "any characters but '/' and '%', and not '.' or '..'"
 
 
 def validate_name(text: str, field: str = "name") -> Name:
@@ -64,8 +62,7 @@ def validate_path_segment(text: str, field: str = "name") -> Name:
     """Return `text` as an RBAC name like `system:node`, a URL path segment, or raise `Invalid`."""
     if not text:
         raise Invalid(f"{field} is empty", field=field)
-    is_part = text not in (".", "..") and not {"/", "%"} & set(text) and text.isprintable()
-    if not is_part or len(text) > SUBDOMAIN_LENGTH_MAX:
+    if text in (".", "..") or "/" in text or "%" in text:
         raise _invalid_name_error(text, field, f"a name of this kind: {PATH_NAME_RULE}")
     return Name(text)
 

@@ -1,4 +1,7 @@
-"""The four RBAC kinds and their validation, as in Kubernetes."""
+"""The four RBAC kinds and their validation, as in Kubernetes.
+
+The registry validates them too, for the Kubernetes API. `test_rbac_of_both_apis.py` compares both.
+"""
 
 from __future__ import annotations
 
@@ -22,6 +25,7 @@ from decube.objects.kind import ApiKind, Kind
 
 if TYPE_CHECKING:
     from decube.access.authorization.rules import Rule
+    from decube.model.selector import LabelSelector
 
 ACTIONS_MAX: Final = 10_000
 """The limit on verbs x groups x resources x names in one rule."""
@@ -48,7 +52,7 @@ def validate_cluster_role(role: ClusterRole) -> None:
         if not selectors:
             raise _invalid(field, "is empty: select the roles by their labels")
         for index, selector in enumerate(selectors):
-            selector.selector(f"{field}[{index}]")
+            _validate_selector(selector, f"{field}[{index}]")
 
 
 def validate_binding(binding: AnyBinding) -> None:
@@ -66,16 +70,25 @@ def validate_binding(binding: AnyBinding) -> None:
 
 
 def with_default_api_groups(binding: AnyBinding) -> AnyBinding:
-    """Return a binding with the default `apiGroup` set on its User and Group subjects."""
+    """Return a binding with the default `apiGroup` set on its role, users and groups."""
     subjects = tuple(
         msgspec.structs.replace(subject, api_group=GROUP)
         if subject.kind in ("User", "Group") and not subject.api_group
         else subject
         for subject in binding.subjects or ()
     )
-    if subjects == binding.subjects:
+    role = msgspec.structs.replace(binding.role_ref, api_group=binding.role_ref.api_group or GROUP)
+    if subjects == binding.subjects and role == binding.role_ref:
         return binding
-    return msgspec.structs.replace(binding, subjects=subjects)
+    return msgspec.structs.replace(binding, subjects=subjects, role_ref=role)
+
+
+def _validate_selector(selector: LabelSelector, field: str) -> None:
+    validate_labels(selector.match_labels, f"{field}.matchLabels")
+    selector.selector(field)
+    for index, expression in enumerate(selector.match_expressions):
+        for value in expression.values or ("",):
+            validate_labels({expression.key: value}, f"{field}.matchExpressions[{index}]")
 
 
 def _validate_rule(rule: Rule, field: str) -> None:
