@@ -86,10 +86,11 @@ class Plane:
 
 
 @contextmanager
-def decube(directory: Path, **settings: str) -> Iterator[Plane]:
+def decube(directory: Path, program: Path = DECUBE, /, **settings: str) -> Iterator[Plane]:
     """Run a new server with the orchestrator."""
     directory.mkdir(parents=True)
     with NodeProcess(directory, DECUBE_ORCHESTRATOR_ADDRESS="127.0.0.1:0", **settings) as server:
+        server.command[0] = str(program)
         server.command.append("--orchestrator")
         server.ensure_started()
         yield Plane(directory / "data" / "kubernetes" / "kubeconfig", [server.pid])
