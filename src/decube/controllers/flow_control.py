@@ -33,6 +33,7 @@ from decube.kube.flow_control import (
 from decube.kube.kinds import FLOW_SCHEMAS, PRIORITY_LEVEL_CONFIGURATIONS
 from decube.kube.metadata import annotations_of, name_of
 from decube.reconcile.informer import list_and_watch
+from decube.registry.batches import create_default_objects
 
 if TYPE_CHECKING:
     from decube.controllers.runtime.snapshot import CacheSnapshot
@@ -119,8 +120,7 @@ async def _ensure_flow_control_defaults(
             missing.append(default)
         elif stored.get("spec") != default["spec"] and _should_restore_default_spec(stored):
             steps.append(_plan_reset_to_default_spec(stored, default))
-    if missing:
-        await context.registry.create_many(kind, missing)
+    await create_default_objects(context.registry, kind, missing)
     result = await send_api_writes(context.registry, steps, "kube-apiserver")
     result.raise_if_any_write_failed()
 

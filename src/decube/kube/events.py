@@ -2,7 +2,7 @@
 
 `record` only enqueues, so an event never delays the work that it reports. A repeated event
 increments `count` in the existing Event. Events are best effort: they are dropped if the queue is
-full or the write fails.
+full or the write fails, which is logged.
 
 The control plane writes through a `RegistryEventSink`, agents through an `ApiEventSink`.
 """
@@ -34,6 +34,15 @@ _QUEUED_MAX: Final = 10_000
 _WRITTEN_MAX: Final = 4096
 _MESSAGE_LENGTH_MAX: Final = 1024
 _BATCH_DELAY_S: Final = 0.1
+_ORDINARY_ERRORS: Final = (
+    "NotFound",
+    "Forbidden",
+    "Exhausted",
+    "Unavailable",
+    "NotLeader",
+    "Closed",
+)
+"""A deleted namespace, a used-up quota, a full or lost store: they last, and would fill the log."""
 _log = structlog.get_logger("decube.events")
 
 
@@ -71,8 +80,8 @@ class EventSink(Protocol):
     aggregation_s: float
     """How long after its creation an Event still counts repetitions."""
 
-    async def create(self, events: Sequence[Event]) -> list[str]:
-        """Create Events and return their names."""
+    async def create(self, events: Sequence[Event]) -> Sequence[str | StatusError | DecubeError]:
+        """Create Events. Return the name of each, or its error; raise one that concerns all."""
         ...
 
     async def update_count(self, key: ObjectKey, count: int, last_timestamp: str) -> bool:
@@ -115,10 +124,8 @@ class EventRecorder:
             try:
                 await self._write_event_batch(batch)
             except (StatusError, DecubeError) as error:
-                # An agent without a server, or a full store, would fill the log.
-                is_conflict = isinstance(error, StatusError) and error.reason == "Conflict"
-                log = _log.warning if is_conflict else _log.debug
-                log("events were not written", count=len(batch), error=str(error))
+                # An agent without a server would fill the log.
+                _log.debug("events were not written", count=len(batch), error=str(error))
 
     async def _wait_for_event_batch(self) -> list[tuple[PendingEvent, datetime]]:
         """Wait for queued events and return a batch, after a short delay if it is not yet full."""
@@ -149,13 +156,16 @@ class EventRecorder:
         new = {record: _new_event(record, counts[record], timestamps[record]) for record in counts}
         if not new:
             return
-        names = await self._sink.create(list(new.values()))
+        outcomes = await self._sink.create(list(new.values()))
         now_s = self._clock.monotonic_s()
-        for (record, event), name in zip(new.items(), names, strict=True):
+        for (record, event), name in zip(new.items(), outcomes, strict=True):
+            if not isinstance(name, str):
+                continue
             key = (event["metadata"]["namespace"], name)
             self._written[hash(record)] = _EventAggregationEntry(key, event["count"], now_s)
             if len(self._written) > _WRITTEN_MAX:
                 self._written.popitem(last=False)
+        _log_unwritten_events([error for error in outcomes if not isinstance(error, str)])
 
     async def _try_bump_event_count(self, record: PendingEvent, count: int, timestamp: str) -> bool:
         """Increase the `count` of an existing Event. Return False if a new Event is needed."""
@@ -167,6 +177,17 @@ class EventRecorder:
             return False
         self._written[hash(record)] = written._replace(total=total)
         return True
+
+
+def _log_unwritten_events(errors: Sequence[StatusError | DecubeError]) -> None:
+    """Log why Events of a batch were not written, with one line for each kind of error."""
+    by_kind: dict[str, list[Exception]] = {}
+    for error in errors:
+        kind = error.reason if isinstance(error, StatusError) else type(error).__name__
+        by_kind.setdefault(kind, []).append(error)
+    for kind, similar in by_kind.items():
+        log = _log.debug if kind in _ORDINARY_ERRORS else _log.warning
+        log("events were not written", count=len(similar), error=str(similar[0]))
 
 
 def _new_event(record: PendingEvent, count: int, timestamp: str) -> Event:

@@ -25,6 +25,7 @@ from decube.kube.namespaces import NODE_LEASE_NAMESPACE, SYSTEM_NAMESPACES
 from decube.kube.pod_tunnel import TUNNEL_CONFIG_MAP, TUNNEL_MODE_KEY
 from decube.model.reserved_keys import KUBERNETES_SECRET_KEY
 from decube.registry.admission.plugins.priority import SYSTEM_PRIORITY_CLASSES
+from decube.registry.batches import create_default_objects
 from decube.registry.networks import (
     require_matching_network_settings,
     store_cluster_networks_if_absent,
@@ -118,7 +119,7 @@ async def _create_built_in_api_services(registry: Registry) -> None:
                 missing.append(
                     build_built_in_api_service(group, version, registry.current_timestamp)
                 )
-    await registry.create_many(API_SERVICES, missing)
+    await create_default_objects(registry, API_SERVICES, missing)
 
 
 async def _ensure_pod_network_config_map(registry: Registry, mode: str) -> None:

@@ -5,26 +5,19 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.kube.conditions import pod_condition_with_timestamps, with_condition
-from decube.kube.errors import StatusError, bad_request, conflict, invalid, not_found
+from decube.kube.errors import StatusError, bad_request, conflict, invalid
 from decube.kube.field_errors import FieldErrorList
 from decube.kube.kinds import PODS, built_in_kind
-from decube.kube.metadata import (
-    ObjectKey,
-    is_terminating,
-    labels_of,
-    with_annotations,
-    with_metadata,
-)
+from decube.kube.metadata import is_terminating, labels_of, with_annotations, with_metadata
 from decube.kube.pods import has_no_containers
 from decube.kube.validation.formats import subdomain
 from decube.kube.validation.metadata import validate_annotations, validate_labels
 from decube.kube.validation.pod_annotations import validate_pod_annotations_update
-from decube.registry.batches import BatchUpdateItem, update_many
-from decube.registry.storage.rows import decode_stored_object, read_stored_object
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from decube.kube.api import Binding, Pod, PodStatus
-    from decube.store.protocol import Store
 
 
 def pod_binding_conflict_reason(pod: Pod, uid: str = "") -> str:
@@ -47,6 +40,14 @@ def pod_binding_conflict_reason(pod: Pod, uid: str = "") -> str:
     return ""
 
 
+def require_bindable_pod(pod: Pod, uid: str) -> None:
+    """Raise a 409 `StatusError` if a pod cannot be bound to a node."""
+    if reason := pod_binding_conflict_reason(pod, uid):
+        name = pod["metadata"]["name"]
+        message = f'Operation cannot be fulfilled on pods/binding "{name}": {reason}'
+        raise StatusError("Conflict", message, name=name, kind="pods/binding")
+
+
 def with_node_assigned(pod: Pod, node: str, now: str, labels: dict[str, str] | None = None) -> Pod:
     """Return a copy of a pod with `spec.nodeName`, a true `PodScheduled`, and added labels."""
     if labels:
@@ -58,30 +59,22 @@ def with_node_assigned(pod: Pod, node: str, now: str, labels: dict[str, str] | N
     return {**pod, "spec": {**pod["spec"], "nodeName": node}, "status": status}
 
 
-async def bind_pod_to_node(
-    store: Store, key: ObjectKey, binding: Binding, now: str, *, is_dry_run: bool
-) -> None:
-    """Bind a pod to the node that a Binding names. Raises `StatusError`."""
-    name, metadata = key[1], binding.get("metadata", {})
+def new_binding_update(name: str, binding: Binding, now: str) -> Callable[[Pod], Pod]:
+    """Return the update that binds a pod to the node that a Binding names. Raises `StatusError`."""
+    metadata = binding.get("metadata", {})
     node = _validated_target_node_name(name, binding)
 
     def assign_node(pod: Pod) -> Pod:
         if metadata.get("resourceVersion") not in (None, "", pod["metadata"]["resourceVersion"]):
             raise conflict(PODS, name)
-        if reason := pod_binding_conflict_reason(pod, metadata.get("uid", "")):
-            message = f'Operation cannot be fulfilled on pods/binding "{name}": {reason}'
-            raise StatusError("Conflict", message, name=name, kind="pods/binding")
+        require_bindable_pod(pod, metadata.get("uid", ""))
         changed = with_node_assigned(pod, node, now, metadata.get("labels"))
         if metadata.get("annotations"):
             changed = with_annotations(changed, metadata["annotations"])
             _require_valid_annotations(changed, pod)
         return changed
 
-    row = await read_stored_object(store, PODS, *key)
-    if is_dry_run:
-        assign_node(decode_stored_object(PODS, row.value, row.mod_revision))
-    elif not any(await update_many(store, PODS, [BatchUpdateItem(row, assign_node)])):
-        raise not_found(PODS, name)
+    return assign_node
 
 
 def _require_valid_annotations(pod: Pod, old_pod: Pod) -> None:

@@ -1,4 +1,4 @@
-"""Deletes objects, at once or gracefully, like `rest.BeforeDelete` and `Store.Delete`.
+"""Prepares and commits deletions, like `rest.BeforeDelete` and `Store.Delete`.
 
 A terminating object has a `deletionTimestamp`. It is removed when it has no finalizers and its
 grace period is zero; the node's agent (kubelet) deletes a pod with a zero grace period once its
@@ -9,47 +9,40 @@ for deletions when the store is full.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import msgspec
 
 from decube.kit.errors import Exhausted
-from decube.kube.errors import StatusError, bad_request, conflict
+from decube.kube.errors import StatusError, bad_request, conflict, ignore_status
 from decube.kube.finalizers import FOREGROUND, ORPHAN
 from decube.kube.kinds import ResourceKind
 from decube.kube.metadata import Object, ObjectKey
 from decube.model.timestamps import rfc3339
 from decube.registry.full_store import is_store_full_error
-from decube.registry.options import DeleteOptions
-from decube.registry.reservations import (
-    plan_ip_and_port_release,
-    plan_ip_and_port_release_if_unreadable,
-)
-from decube.registry.storage.rows import (
-    decode_stored_object,
-    encode_update_for_storage,
-    read_possibly_unreadable_object,
-)
+from decube.registry.options import DeleteOptions, WriteOptions
+from decube.registry.prepared import PreparedWrite
+from decube.registry.storage.rows import decode_stored_object, read_possibly_unreadable_object
 from decube.registry.storage.stored_versions import require_defined_version
-from decube.registry.storage.transactions import compare_and_swap
 from decube.registry.storage.unreadable import (
     resource_and_name_from_key,
     unreadable_object_message,
     unreadable_reason,
 )
-from decube.registry.storage.versioned_store import store_with_version_conversion
+from decube.registry.storage.versioned_store import row_in_request_version
 from decube.registry.strategies.lookup import strategy_for_kind
-from decube.store.types import Delete, KeyRange, KeyValue, Operation, Put, Revision
+from decube.store.types import KeyValue, Revision
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.kit.clock import Clock
     from decube.kube.metadata import AnyObject
-    from decube.registry.storage.conflicts import ConflictRetrier
+    from decube.registry.commit import Committer
+    from decube.registry.prepared import CommittedWrite, Effect
     from decube.registry.webhooks.conversion import CustomResourceConverter
     from decube.store.protocol import Store
 
@@ -77,16 +70,8 @@ class DeleteRequest(msgspec.Struct, frozen=True):
     options: DeleteOptions
     admit: DeleteAdmissionCallback
     prepare_removal: Callable[[Object], Awaitable[None]] | None = None
-
-
-class DeleteOutcome(NamedTuple):
-    """The result of a DELETE: the object, and whether it is gone or only terminating."""
-
-    obj: Object
-    is_gone: bool
-    stored_json: bytes = b""
-    revision: int = 0
-    """Of the write; 0 if there was none."""
+    cached: KeyValue | None = None
+    """The object in the watch cache, which has checked that it is readable."""
 
 
 class ObjectDeleter:
@@ -96,162 +81,126 @@ class ObjectDeleter:
         self,
         store: Store,
         clock: Clock,
-        retrier: ConflictRetrier,
+        committer: Committer,
         converter: CustomResourceConverter | None,
     ) -> None:
         self._store = store
-        self._retrier = retrier
+        self._committer = committer
         self._converter = converter
         self._clock = clock
 
-    async def delete(self, request: DeleteRequest, cached: KeyValue | None) -> DeleteOutcome:
-        """Remove an object or mark it as terminating. Raises `StatusError`.
-
-        Like `conditionalDelete`, the first attempt uses the `cached` object, which may be stale. If
-        that attempt writes nothing, the deletion is retried with the object from the store.
-        """
-        kind = request.kind
-        store = store_with_version_conversion(self._store, kind, self._converter)
-        row = None
-        if cached is not None and not request.options.dry_run:
-            with suppress(StatusError, Exhausted):
-                speculative = msgspec.structs.replace(request, prepare_removal=None)
-                outcome = await self._try_delete_object_once(store, speculative, cached)
-                if not isinstance(outcome, DeleteOutcome):
-                    row = outcome
-                elif outcome.is_gone or outcome.stored_json:
-                    return outcome
-        row = row or await read_possibly_unreadable_object(store, kind, *request.key)
-
-        async def attempt(row: KeyValue, **_: bool) -> DeleteOutcome | KeyValue | None:
-            if reason := unreadable_reason(row):
-                return await self._remove_unreadable_object(store, request, row, reason)
-            return await self._try_delete_object_once(store, request, row)
-
-        return await self._retrier.write_with_retry_on_conflict(store, kind, row, attempt)
-
-    async def _try_delete_object_once(
-        self, store: Store, request: DeleteRequest, row: KeyValue
-    ) -> DeleteOutcome | KeyValue | None:
-        """Make one attempt to delete an object, and return the outcome.
-
-        After a conflict, returns the object's current key-value pair, or None if it is gone.
-        """
-        kind, options = request.kind, request.options
-        require_defined_version(kind, row)
-        item = decode_stored_object(kind, row.value, row.mod_revision)
-        check_preconditions(kind, item, options)
-        await request.admit(item)
-        write = self._build_delete_or_terminating_write(kind, row, item, options)
-        if write is None or options.dry_run:
-            return DeleteOutcome(item, is_gone=isinstance(write, Delete))
-        if not isinstance(write, Put):
-            return await self._remove_from_store(store, kind, row, item)
+    async def delete(self, request: DeleteRequest, row: KeyValue) -> CommittedWrite:
+        """Remove a stored object or mark it as terminating. Raises `StatusError`."""
+        write = await self._prepare(request, row)
         try:
-            result = await compare_and_swap(store, row, write, frees_space=True)
+            (committed,) = await self._committer.commit([write])
         except Exhausted as error:
-            if request.prepare_removal is None or not is_store_full_error(error):
+            if write.effect != "store" or not is_store_full_error(error):
                 raise
-            await request.prepare_removal(item)
-            extra = await plan_ip_and_port_release(self._store, kind, item)
-            result = await compare_and_swap(store, row, Delete(KeyRange(row.key)), extra)
-            return _delete_outcome_from_txn_result(result, item, is_gone=True)
-        return _delete_outcome_from_txn_result(result, item, write.value, is_gone=False)
+            return await self._remove_from_full_store(request, write, error)
+        if committed.write.effect == "store" and should_delete_during_update(committed.obj):
+            return await self._remove_after_grace_period(committed, row)
+        return committed
 
-    async def _remove_from_store(
-        self, store: Store, kind: ResourceKind, row: KeyValue, item: Object
-    ) -> DeleteOutcome | KeyValue | None:
-        stored_json, marked = row.value, None
-        if item["metadata"].get("deletionGracePeriodSeconds"):
-            marked = await self._persist_zero_grace_period(store, kind, row, item)
-            stored_json = b"" if marked is None else marked.value
-        write, extra = (
-            Delete(KeyRange(row.key)),
-            await plan_ip_and_port_release(self._store, kind, item),
+    async def _prepare(self, request: DeleteRequest, row: KeyValue) -> PreparedWrite:
+        """Check the preconditions, run admission, and decide what happens to the object."""
+        kind, options = request.kind, request.options
+        effect: Effect
+        if row is not request.cached and (reason := unreadable_reason(row)):
+            old, new = None, _stub_for_undecodable_object(kind, row, reason, options)
+            await request.admit(new, is_readable=False)
+            effect = "remove"
+        else:
+            require_defined_version(kind, row)
+            readable = await row_in_request_version(kind, row, self._converter)
+            old = decode_stored_object(kind, readable.value, row.mod_revision)
+            check_preconditions(kind, old, options)
+            await request.admit(old)
+            effect, new = _plan_deletion(kind, old, options, self._clock.now())
+        return PreparedWrite(
+            kind=kind,
+            key=row.key,
+            operation="DELETE",
+            effect=effect,
+            options=WriteOptions(is_dry_run=bool(options.dry_run)),
+            new=new,
+            old=old,
+            row=row,
+            prepare_again=partial(self._prepare, request),
         )
-        result = await compare_and_swap(store, marked or row, write, extra, frees_space=True)
-        if result is None and marked is not None:
-            # An update has removed it as soon as its grace period was over.
-            return DeleteOutcome(item, is_gone=True)
-        return _delete_outcome_from_txn_result(result, item, stored_json, is_gone=True)
 
-    async def _remove_unreadable_object(
-        self, store: Store, request: DeleteRequest, row: KeyValue, reason: str
-    ) -> DeleteOutcome | KeyValue | None:
-        item = _stub_for_undecodable_object(request.kind, row, reason, request.options)
-        await request.admit(item, is_readable=False)
-        extra = await plan_ip_and_port_release_if_unreadable(self._store, request.kind, request.key)
-        if request.options.dry_run:
-            return DeleteOutcome(item, is_gone=True)
-        write = Delete(KeyRange(row.key))
-        result = await compare_and_swap(store, row, write, extra, frees_space=True)
-        return _delete_outcome_from_txn_result(result, item, is_gone=True)
-
-    async def _persist_zero_grace_period(
-        self, store: Store, kind: ResourceKind, row: KeyValue, item: Object
-    ) -> KeyValue | None:
-        """Store a grace period of zero in a terminating pod, so that watches see it as MODIFIED.
-
-        Returns the new key-value pair, or None if nothing was written. The pod is removed either
-        way.
-        """
-        now = rfc3339(self._clock.now())
-        item["metadata"] |= {"deletionTimestamp": now, "deletionGracePeriodSeconds": 0}
-        write = Put(row.key, encode_update_for_storage(kind, item, row), row.lease)
-        try:
-            outcome = await compare_and_swap(store, row, write, frees_space=True)
-        except Exhausted:
-            return None
-        if not isinstance(outcome, int):
-            return None
-        return msgspec.structs.replace(row, value=write.value, mod_revision=Revision(outcome))
-
-    def _build_delete_or_terminating_write(
-        self, kind: ResourceKind, row: KeyValue, item: Object, options: DeleteOptions
-    ) -> Operation | None:
-        """Return the write that removes the object or marks it as terminating; None for a no-op."""
-        metadata = item["metadata"]
-        finalizers = _finalizers_for_deletion(kind, metadata, options)
-        old_grace_s = metadata.get("deletionGracePeriodSeconds")
-        requested_s = options.grace_period_seconds
-        grace_s = strategy_for_kind(kind).deletion_grace_period_s(
-            item, old_grace_s if requested_s is None else requested_s
+    async def _remove_after_grace_period(
+        self, marked: CommittedWrite, earlier: KeyValue
+    ) -> CommittedWrite:
+        """Remove an object whose grace period was just set to zero."""
+        item, revision = marked.obj, Revision(marked.revision)
+        row = msgspec.structs.replace(earlier, value=marked.stored_json, mod_revision=revision)
+        removal = msgspec.structs.replace(
+            marked.write, effect="remove", new=item, old=item, row=row
         )
-        if old_grace_s is not None:
-            grace_s = min(grace_s, old_grace_s)
-        if not grace_s and not finalizers and not _has_namespace_finalizers(item):
-            return Delete(KeyRange(row.key))
-        # During a grace period, only a deletion that shortens it has an effect.
-        if old_grace_s == grace_s and (grace_s or finalizers == metadata.get("finalizers", [])):
-            return None
-        if old_grace_s is None:
-            if "generation" in metadata:
-                metadata["generation"] += 1
-            strategy_for_kind(kind).prepare_for_termination(item, rfc3339(self._clock.now()))
-        deadline, grace_s = _deletion_timestamp_and_grace_s(metadata, grace_s, self._clock.now())
-        metadata |= {
-            "deletionTimestamp": rfc3339(deadline),
-            "deletionGracePeriodSeconds": grace_s,
-            "finalizers": finalizers,
-        }
-        if not finalizers:
-            del metadata["finalizers"]
-        if _has_namespace_finalizers(item):
-            item["status"] = {**item.get("status", {}), "phase": "Terminating"}
-        return Put(row.key, encode_update_for_storage(kind, item, row), row.lease)
+        with ignore_status("NotFound"):  # From now on, any update removes it too.
+            (committed,) = await self._committer.commit([removal])
+            return committed
+        return msgspec.structs.replace(marked, write=removal)
+
+    async def _remove_from_full_store(
+        self, request: DeleteRequest, write: PreparedWrite, error: Exhausted
+    ) -> CommittedWrite:
+        """Remove an object that a full etcd cannot mark as terminating, or raise `error`."""
+        # A full etcd has checked no condition, and `prepare_removal` cannot be undone.
+        row = await read_possibly_unreadable_object(self._store, request.kind, *request.key)
+        if write.row is None or row.mod_revision != write.row.mod_revision:
+            write = await self._prepare(request, row)
+        if write.effect == "store":
+            if not should_delete_during_update(write.new):
+                if request.prepare_removal is None:
+                    raise error
+                await request.prepare_removal(write.new)
+            write = msgspec.structs.replace(write, effect="remove")
+        (committed,) = await self._committer.commit([write])
+        return committed
 
 
-def _delete_outcome_from_txn_result(
-    result: int | KeyValue | None, item: Object, stored_json: bytes = b"", *, is_gone: bool
-) -> DeleteOutcome | KeyValue | None:
-    """Return a `DeleteOutcome` if a deletion's compare-and-swap succeeded.
-
-    After a conflict, returns the object's current key-value pair, or None if it no longer exists.
-    """
-    if not isinstance(result, int):
-        return result
-    item["metadata"]["resourceVersion"] = str(result)
-    return DeleteOutcome(item, is_gone, stored_json, result)
+def _plan_deletion(
+    kind: ResourceKind, item: Object, options: DeleteOptions, now: datetime
+) -> tuple[Effect, Object]:
+    """Return whether a deletion removes an object or stores it as terminating, and its state."""
+    strategy, metadata = strategy_for_kind(kind), item["metadata"]
+    finalizers = _finalizers_for_deletion(kind, metadata, options)
+    old_grace_s = metadata.get("deletionGracePeriodSeconds")
+    requested_s = options.grace_period_seconds
+    grace_s = strategy.deletion_grace_period_s(
+        item, old_grace_s if requested_s is None else requested_s
+    )
+    if old_grace_s is not None:
+        grace_s = min(grace_s, old_grace_s)
+    if not grace_s and not finalizers and not _has_namespace_finalizers(item):
+        if not old_grace_s or options.dry_run:
+            return "remove", item
+        # As in Kubernetes, watches see the end of the grace period as MODIFIED before the removal.
+        ended = {"deletionTimestamp": rfc3339(now), "deletionGracePeriodSeconds": 0}
+        metadata = {name: value for name, value in metadata.items() if name != "finalizers"}
+        return "store", {**item, "metadata": metadata | ended}
+    # During a grace period, only a deletion that shortens it has an effect.
+    if old_grace_s == grace_s and (grace_s or finalizers == metadata.get("finalizers", [])):
+        return "none", item
+    metadata = {**metadata}
+    item = {**item, "metadata": metadata}
+    if old_grace_s is None:
+        if "generation" in metadata:
+            metadata["generation"] += 1
+        strategy.prepare_for_termination(item, rfc3339(now))
+    deadline, grace_s = _deletion_timestamp_and_grace_s(metadata, grace_s, now)
+    metadata |= {
+        "deletionTimestamp": rfc3339(deadline),
+        "deletionGracePeriodSeconds": grace_s,
+        "finalizers": finalizers,
+    }
+    if not finalizers:
+        del metadata["finalizers"]
+    if _has_namespace_finalizers(item):
+        item["status"] = {**item.get("status", {}), "phase": "Terminating"}
+    return "store", item
 
 
 def _stub_for_undecodable_object(

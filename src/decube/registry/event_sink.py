@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, cast
 from decube.kube.errors import ignore_status
 from decube.kube.kinds import EVENTS
 from decube.kube.metadata import ObjectKey, name_of
+from decube.registry.batches import WriteError, commit_in_batches
 from decube.registry.options import WriteOptions
 
 if TYPE_CHECKING:
@@ -29,11 +30,18 @@ class RegistryEventSink:
         # As in client-go, names end with hexadecimal nanoseconds. Counting up keeps them unique.
         self._name_suffix = int(clock.unix_s() * 1e9)
 
-    async def create(self, events: Sequence[Event]) -> list[str]:
-        """Create Events and return their names. Events in a missing namespace are dropped."""
-        completed = [self._with_generated_name_and_source(event) for event in events]
-        await self._registry.create_many(EVENTS, completed)
-        return [name_of(event) for event in completed]
+    async def create(self, events: Sequence[Event]) -> list[str | WriteError]:
+        """Create Events. Return the name of each, or why it was not created."""
+        # They tell users that a quota is used up, so they must not depend on it.
+        options = WriteOptions(is_validated=True, is_quota_exempt=True)
+        writes = [
+            await self._registry.prepare_create(EVENTS, event, options)
+            for event in map(self._with_generated_name_and_source, events)
+        ]
+        return [
+            outcome if isinstance(outcome, Exception) else name_of(outcome.obj)
+            for outcome in await commit_in_batches(self._registry, writes)
+        ]
 
     async def update_count(self, key: ObjectKey, count: int, last_timestamp: str) -> bool:
         """Set `count` and `lastTimestamp` of an Event. Return False if it no longer exists."""

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from decube.kit.errors import Exhausted
     from decube.kube.api import PersistentVolume
-    from decube.registry.admission.attributes import AdmissionAttributes
+    from decube.registry.prepared import PreparedWrite
     from decube.store.protocol import Store
 
 _GROWTH_BYTES_MAX: Final = 4096
@@ -43,32 +43,29 @@ def is_store_full_error(error: Exhausted) -> bool:
     return error.details.get("reason") == QUOTA
 
 
-def update_unblocks_deletion(attributes: AdmissionAttributes, growth_bytes: int) -> bool:
+def update_unblocks_deletion(write: PreparedWrite, growth_bytes: int) -> bool:
     """Return whether an update advances a deletion, such as by removing a finalizer.
 
     Such an update is allowed to exceed the store's size quota.
     """
-    old, new = (attributes.old or {})["metadata"], (attributes.new or {})["metadata"]
+    old, new = (write.old or {})["metadata"], write.new["metadata"]
     if growth_bytes > _GROWTH_BYTES_MAX:
         return False
-    if subresource := attributes.options.subresource:
-        is_release = (
-            attributes.options.user is None and attributes.kind.group_resource in _RELEASING_KINDS
-        )
+    if subresource := write.options.subresource:
+        is_release = write.options.user is None and write.kind.group_resource in _RELEASING_KINDS
         is_deleted = bool(old.get("deletionTimestamp"))
         return subresource in ("status", "finalize") and (is_deleted or is_release)
-    return _count_finalizers_and_owners(new) < _count_finalizers_and_owners(
-        old
-    ) or _update_deletes_local_pv_data(attributes)
+    drops_blocker = _count_finalizers_and_owners(new) < _count_finalizers_and_owners(old)
+    return drops_blocker or _update_deletes_local_pv_data(write)
 
 
-def _update_deletes_local_pv_data(attributes: AdmissionAttributes) -> bool:
+def _update_deletes_local_pv_data(write: PreparedWrite) -> bool:
     """Return whether a PV update asks its node to delete the local data, or reports that done."""
-    old = cast("PersistentVolume", attributes.old or {})
-    new = cast("PersistentVolume", attributes.new or {})
-    if attributes.kind is not PERSISTENT_VOLUMES or not is_local_path_volume(old):
+    old = cast("PersistentVolume", write.old or {})
+    new = cast("PersistentVolume", write.new)
+    if write.kind is not PERSISTENT_VOLUMES or not is_local_path_volume(old):
         return False
-    if attributes.options.user is None:
+    if write.options.user is None:
         return DELETED_CLAIM in annotations_of(new)
     return is_local_pv_data_deletion_requested(old) and volume_directory_state(
         new

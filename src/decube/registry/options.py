@@ -46,6 +46,14 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     """Whether a controller deletes an object because its owner, namespace or CRD was deleted."""
     is_admitted: bool = False
     """Whether this write is part of a request that webhooks and policies have admitted."""
+    is_validated: bool = False
+    """Whether the server has built the object itself, complete and valid.
+
+    Prepare then skips decoding, defaults, `managedFields`, all of admission, and validation. The
+    function of an update must return a copy, or its argument if nothing changes.
+    """
+    is_quota_exempt: bool = False
+    """Whether commit charges no quota. It rejects the object only far beyond a limit on storage."""
     authorize_create: Callable[[], None] = lambda: None
     """Raises `StatusError` if an apply may not create the missing object."""
     authorize_grant: Callable[[dict[str, Any], dict[str, Any] | None], Awaitable[None]] | None = (

@@ -7,6 +7,9 @@ allocate the same value:
     /decube/kubernetes/reserved/node-ports/30080          default/web
     /decube/kubernetes/reserved/pod-ranges/10.240.3.0     worker-1
 
+Prepare chooses the values (`AddressAllocator`). Commit reserves those that the object gains, and
+releases those that it loses (the functions `plan_*`).
+
 The first attempt derives its values from the Service's uid and reads nothing. After a collision,
 and in a dry run, each chosen value is looked up until all are free. Only if a range is crowded are
 all reservations read.
@@ -29,7 +32,7 @@ from typing import TYPE_CHECKING, Final, cast
 import msgspec
 
 from decube.kit.net.ip_families import ip_family_of
-from decube.kube.errors import StatusError, internal_error, invalid
+from decube.kube.errors import StatusError, conflict, internal_error, invalid
 from decube.kube.field_errors import FieldErrorList
 from decube.kube.kinds import IP_ADDRESSES, NODES, SERVICES, ResourceKind
 from decube.kube.metadata import Object, ObjectKey, key_of, name_of, uid_of
@@ -42,7 +45,7 @@ from decube.kube.networks import (
     needs_health_check_node_port,
 )
 from decube.registry.cluster_ip_ranges import ClusterIpRanges
-from decube.registry.storage.rows import encode_for_storage
+from decube.registry.storage.rows import encode_for_storage, read_row
 from decube.registry.storage.transactions import NO_EXTRA_OPERATIONS, ExtraTxnOperations
 from decube.store import pages
 from decube.store.types import Delete, KeyRange, KeyValue, Operation, Put, RangeRequest, is_absent
@@ -52,9 +55,11 @@ if TYPE_CHECKING:
 
     from decube.kube.api import Node, Service, ServiceSpec
     from decube.model.cluster_networks import ClusterNetworks
+    from decube.registry.options import WriteOptions
     from decube.registry.reserved_addresses import ReservedAddressLister
     from decube.store.protocol import Store
 
+RESERVING_KINDS: Final = (NODES, SERVICES)
 _KEY_PREFIX: Final = "/decube/kubernetes/reserved/"
 TEAMS_VERSION_KEY: Final = f"{_KEY_PREFIX}teams".encode()
 """Written with each change of a team, so that a claim of a host name can require that none came."""
@@ -63,62 +68,82 @@ _RESERVATIONS_MAX: Final = 118
 _LOOKUP_ROUNDS_MAX: Final = 16
 
 
-async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where it allocates
-    store: Store,
-    kind: ResourceKind,
-    item: Object,
-    old_item: Object | None,
-    *,
-    networks: ClusterNetworks,
-    reserved: ReservedAddressLister | None,
-    read_taken: bool,
-) -> tuple[Object, ExtraTxnOperations]:
-    """Reserve a Service's cluster IPs and node ports, or a Node's pod CIDRs. Raises `StatusError`.
+class AddressAllocator:
+    """Chooses the cluster IPs and node ports of Services. It reserves nothing."""
 
-    Returns the object with the allocated values, and the writes that reserve them (none for any
-    other kind). With `read_taken`, first reads which values are taken.
-    """
-    if kind is NODES:
-        return item, _operations_to_reserve_pod_cidrs(
-            cast("Node", item), cast("Node | None", old_item)
-        )
-    if kind is not SERVICES:
+    def __init__(
+        self, store: Store, networks: ClusterNetworks, reserved: ReservedAddressLister | None
+    ) -> None:
+        self.networks = networks
+        self._store = store
+        self._reserved = reserved
+
+    async def allocate(
+        self,
+        kind: ResourceKind,
+        item: Object,
+        old: Object | None,
+        options: WriteOptions,
+        *,
+        is_retry: bool,
+    ) -> tuple[Object, ExtraTxnOperations]:
+        """Return an object with its allocated values, and the conditions on their ServiceCIDRs.
+
+        Raises `StatusError` if a value that it asks for is taken, or none is free.
+        """
+        if kind is SERVICES:
+            service, old_service = cast("Service", item), cast("Service | None", old)
+            read_taken = is_retry or options.is_dry_run
+            return await self._allocate_for_service(service, old_service, read_taken=read_taken)
+        if kind is NODES and is_retry:
+            await self._require_free_pod_cidrs(cast("Node", item), cast("Node | None", old))
         return item, NO_EXTRA_OPERATIONS
-    service = cast("Service", item)
-    held = (
-        await _ips_and_ports_allocated_to_service(store, cast("Service", old_item))
-        if old_item
-        else set()
-    )
-    ranges, requested = ClusterIpRanges(networks), _newly_requested_cluster_ips(service, held)
-    if read_taken or not ranges.contains_all_addresses(requested):
-        await ranges.load_service_cidrs(store)
-    new_allocator = partial(
-        _ServiceIpAndPortAllocator, service, ranges, held, _excluded_values(service, reserved)
-    )
-    taken = (
-        await _find_collisions(store, new_allocator, is_new=old_item is None)
-        if read_taken
-        else set()
-    )
-    allocator = new_allocator(taken)
-    allocator.allocate(is_new=old_item is None)
-    added, removed = (
-        sorted(allocator.reserved),
-        sorted(held - _cluster_ips_and_node_ports_in_spec(allocator.service)),
-    )
-    _reject_too_many_node_ports(len(added) + len(removed))
-    holder = "{namespace}/{name}".format_map(item["metadata"]).encode()
+
+    async def _allocate_for_service(
+        self, service: Service, old: Service | None, *, read_taken: bool
+    ) -> tuple[Object, ExtraTxnOperations]:
+        store, is_new = self._store, old is None
+        held = await _ips_and_ports_allocated_to_service(store, old) if old else set()
+        ranges = ClusterIpRanges(self.networks)
+        requested = _newly_requested_cluster_ips(service, held)
+        if read_taken or not ranges.contains_all_addresses(requested):
+            await ranges.load_service_cidrs(store)
+        excluded = _excluded_values(service, self._reserved)
+        new_allocator = partial(_ServiceIpAndPortAllocator, service, ranges, held, excluded)
+        taken = await _find_collisions(store, new_allocator, is_new=is_new) if read_taken else set()
+        allocator = new_allocator(taken)
+        allocator.allocate(is_new=is_new)
+        changed = held ^ _cluster_ips_and_node_ports_in_spec(allocator.service)
+        _reject_too_many_node_ports(len(changed))
+        addresses = _cluster_ips_of_reservations(sorted(allocator.reserved))
+        conditions = ExtraTxnOperations(ranges.service_cidr_preconditions(addresses))
+        return cast("Object", allocator.service), conditions
+
+    async def _require_free_pod_cidrs(self, node: Node, old: Node | None) -> None:
+        for is_free in _operations_to_reserve_pod_cidrs(node, old).compares:
+            if await read_row(self._store, is_free.range.key):
+                reason = f"another node has the pod CIDR {' or '.join(node['spec']['podCIDRs'])}"
+                raise conflict(NODES, name_of(node), reason)
+
+
+async def plan_ip_and_port_reservations(
+    store: Store, kind: ResourceKind, item: Object, old_item: Object | None
+) -> ExtraTxnOperations:
+    """Return the operations that make the reservations of a Service or Node match its spec."""
+    if kind is NODES:
+        return _operations_to_reserve_pod_cidrs(cast("Node", item), cast("Node | None", old_item))
+    service, old = cast("Service", item), cast("Service | None", old_item)
+    held = await _ips_and_ports_allocated_to_service(store, old) if old else set()
+    needed = _cluster_ips_and_node_ports_in_spec(service)
+    added, removed = sorted(needed - held), sorted(held - needed)
+    holder = "/".join(key_of(service)).encode()
     addresses = _cluster_ips_of_reservations(added)
-    keys = (*map(_ip_or_port_reservation_key, added), *map(_ip_address_storage_key, addresses))
-    writes = (
+    puts = (
         *(Put(_ip_or_port_reservation_key(name), holder) for name in added),
         *(_operation_to_create_ip_address(address, service) for address in addresses),
-        *_operations_to_delete_reservations(removed),
     )
-    compares = tuple(is_absent(key) for key in keys)
-    compares += ranges.service_cidr_preconditions(addresses)
-    return cast("Object", allocator.service), ExtraTxnOperations(compares, writes)
+    compares = tuple(is_absent(put.key) for put in puts)
+    return ExtraTxnOperations(compares, (*puts, *_operations_to_delete_reservations(removed)))
 
 
 def _excluded_values(service: Service, reserved: ReservedAddressLister | None) -> set[str]:
@@ -183,18 +208,14 @@ async def plan_ip_and_port_release(
     if kind is NODES:
         keys = _pod_cidr_reservation_keys(cast("Node", item))
         return ExtraTxnOperations((), tuple(Delete(KeyRange(key)) for key in keys))
-    if kind is SERVICES:
-        names = sorted(await _ips_and_ports_allocated_to_service(store, cast("Service", item)))
-        return ExtraTxnOperations((), _operations_to_delete_reservations(names))
-    return NO_EXTRA_OPERATIONS
+    names = sorted(await _ips_and_ports_allocated_to_service(store, cast("Service", item)))
+    return ExtraTxnOperations((), _operations_to_delete_reservations(names))
 
 
 async def plan_ip_and_port_release_if_unreadable(
-    store: Store, kind: ResourceKind, key: ObjectKey
+    store: Store, key: ObjectKey
 ) -> ExtraTxnOperations:
     """Return the writes that free the IPs, ports or pod CIDR of an undecodable Service or node."""
-    if kind not in (NODES, SERVICES):
-        return NO_EXTRA_OPERATIONS
     names = await _read_ips_and_ports_allocated_to(store, key)
     return ExtraTxnOperations((), _operations_to_delete_reservations(names))
 

@@ -1,15 +1,20 @@
-"""The `Registry`: creates, reads, updates and deletes Kubernetes objects."""
+"""The `Registry`: creates, reads, updates and deletes Kubernetes objects.
+
+`create`, `update` and `delete` prepare one write and commit it. A caller with several objects calls
+the same two stages itself, mostly through `batches.py`.
+"""
 
 from __future__ import annotations
 
 from contextlib import nullcontext
+from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
 import msgspec
 
 from decube.access.guard import OpenGuard
 from decube.kit.offload import offload
-from decube.kube.errors import forbidden
+from decube.kube.errors import StatusError, forbidden
 from decube.kube.kinds import (
     NAMESPACES,
     PODS,
@@ -24,8 +29,9 @@ from decube.model.timestamps import rfc3339
 from decube.registry.admission.attributes import AdmissionAttributes
 from decube.registry.admission.chain import AdmissionChain
 from decube.registry.admission.plugins.node_restriction import admit_node_restriction
-from decube.registry.batches import BatchUpdateItem, update_many
-from decube.registry.binding import bind_pod_to_node
+from decube.registry.binding import new_binding_update
+from decube.registry.commit import Committer
+from decube.registry.conflicts import RETRIES_EXHAUSTED_REASONS
 from decube.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.registry.creation import ObjectCreator
 from decube.registry.decoding import decode_subresource_body
@@ -33,14 +39,16 @@ from decube.registry.deletion import DeleteRequest, ObjectDeleter
 from decube.registry.full_store import delete_namespace_contents, require_only_skippable_finalizers
 from decube.registry.options import DeleteOptions, WriteOptions, encode_delete_options
 from decube.registry.quotas.enforcer import QuotaEnforcer
-from decube.registry.storage.conflicts import ConflictRetrier
+from decube.registry.reservations import AddressAllocator
 from decube.registry.storage.rows import (
     decode_stored_object,
     read_possibly_unreadable_object,
     read_stored_object,
+    with_defaults_of_reads,
+    with_update_timestamp,
 )
 from decube.registry.storage.stored_versions import kind_as_stored
-from decube.registry.storage.transactions import EventTtlLeaseManager
+from decube.registry.storage.transactions import NamespaceLifecycle
 from decube.registry.storage.versioned_store import store_with_version_conversion
 from decube.registry.strategies.lookup import strategy_for_kind
 from decube.registry.strategies.scheduling import SYSTEM_PRIORITIES
@@ -58,11 +66,11 @@ if TYPE_CHECKING:
     from decube.kube.metadata import Object, ObjectKey
     from decube.registry.admission.plugin_names import DisabledPlugins
     from decube.registry.cache.listers import ObjectLister
+    from decube.registry.prepared import CommittedWrite, PreparedWrite
     from decube.registry.reserved_addresses import ReservedAddressLister
     from decube.registry.storage.node_leases import NodeLeaseStore
     from decube.store.protocol import Store
-    from decube.store.types import Revision
-    from decube.store.wrappers import Pending
+    from decube.store.types import KeyValue, Revision
 
 _UNDELETABLE: Final[Mapping[tuple[ResourceKind, str], str]] = {
     **{
@@ -106,34 +114,31 @@ class Registry:
         self._listers = listers
         self.converter = None if listers is None else listers.converter
         self._clock = clock
-        event_leases = EventTtlLeaseManager(store, clock)
+        self._is_store_remote = is_store_remote
         self._admission = AdmissionChain(listers, guard or OpenGuard(), disabled_plugins, reserved)
         quota_listers = None if "ResourceQuota" in disabled_plugins else listers
         self.quotas = quotas = quotas or QuotaEnforcer(quota_listers, clock, is_store_remote)
-        retrier = ConflictRetrier(clock)
-        self._deleter = ObjectDeleter(store, clock, retrier, self.converter)
+        namespaces = NamespaceLifecycle(store)
+        allocator = AddressAllocator(store, networks, reserved)
         self._creator = ObjectCreator(
-            store,
             clock,
             ids,
             listers=listers,
             admission=self._admission,
-            quotas=quotas,
-            event_leases=event_leases,
-            networks=networks,
+            namespaces=namespaces,
+            allocator=allocator,
         )
         self._updater = ObjectUpdater(
-            store,
             clock,
-            listers=listers,
             admission=self._admission,
-            quotas=quotas,
-            retrier=retrier,
-            event_leases=event_leases,
+            allocator=allocator,
+            converter=self.converter,
             node_leases=leases,
-            networks=networks,
-            is_store_remote=is_store_remote,
         )
+        self._committer = Committer(
+            store, clock, listers=listers, quotas=quotas, namespaces=namespaces
+        )
+        self._deleter = ObjectDeleter(store, clock, self._committer, self.converter)
 
     @property
     def current_timestamp(self) -> str:
@@ -164,48 +169,41 @@ class Registry:
             return kind
         return kind_as_stored(kind, await read_possibly_unreadable_object(self._store, kind, *key))
 
-    def create(
+    async def create(
         self, kind: ResourceKind[ObjectT], item: ObjectT | Object, options: WriteOptions
-    ) -> Pending[ObjectT]:
+    ) -> ObjectT:
         """Create an object whose `metadata.namespace` is set. Raises `StatusError`."""
-        return cast("Pending[ObjectT]", self._creator.create(kind, cast("Object", item), options))
+        write = await self.prepare_create(kind, item, options)
+        (committed,) = await self.commit([write])
+        return cast("ObjectT", _response(committed))
 
-    async def has_dynamic_admission(self, kind: ResourceKind, options: WriteOptions) -> bool:
-        """Return whether admission webhooks or policies can see a write."""
-        return await self._admission.has_dynamic_admission(kind, options.user)
-
-    async def can_replicas_share_admission(self, kind: ResourceKind, namespace: str) -> bool:
-        """Return whether replicas may share one admission: no quota, webhook or policy applies."""
-        return await self._creator.can_replicas_share_admission(kind, namespace)
-
-    async def create_replicas_from_template(
-        self,
-        kind: ResourceKind[ObjectT],
-        template: ObjectT | Object,
-        options: WriteOptions,
-        count: int,
-    ) -> tuple[int, list[str]]:
-        """Create `count` objects from one template, each with its own generated name and uid."""
-        return await self._creator.create_replicas_from_template(
-            kind, cast("Object", template), options, count
-        )
-
-    def update(
+    async def update(
         self,
         kind: ResourceKind[ObjectT],
         key: ObjectKey,
         change: Callable[[ObjectT], ObjectT | Object],
         options: WriteOptions,
-    ) -> Pending[ObjectT]:
+    ) -> ObjectT:
         """Replace an object with the result of `change`, like `GuaranteedUpdate`.
 
         After a concurrent write, `change` is called again with the latest object. The object that
         `change` returns must have the current `resourceVersion`, or none. Raises `StatusError`.
         """
+        warning_count = len(options.warnings)
+
+        async def update_row(row: KeyValue) -> CommittedWrite:
+            del options.warnings[warning_count:]  # They were about a stale object.
+            write = await self.prepare_update(kind, row, change, options)
+            (committed,) = await self.commit([write])
+            return committed
+
         # For the status, the quota controller decides about a pause.
         is_quota = kind is RESOURCE_QUOTAS and not options.subresource
-        update = self._updater.update_quota if is_quota else self._updater.update
-        return cast("Pending[ObjectT]", update(kind, key, change, options))
+        async with self.quotas.pause_quota_updates(key[0]) if is_quota else nullcontext():
+            cached = self._cached_object_to_update(kind, key, options)
+            read = partial(read_stored_object, self._store, kind, *key)
+            committed = await _write_current_version(update_row, cached, read)
+        return cast("ObjectT", _response(committed))
 
     async def delete(
         self,
@@ -254,24 +252,67 @@ class Registry:
             if kind is NAMESPACES:
                 await self._purge_namespace_when_etcd_is_full(name)
 
+        # Webhooks and policies must not see a stale object, or the same request twice.
+        is_observed = self._admission.may_have_dynamic_admission(kind, client.user)
+        key, cached = (namespace, name), None
+        if self._listers is not None and not is_observed:
+            cached = self._listers.get_raw_from_cache(kind, key)
         # Other controllers replace pods, which is only safe after their agents have stopped them.
         can_skip_grace = client.user is not None or client.is_cleanup
         request = DeleteRequest(
-            kind, (namespace, name), options, admit, prepare_removal if can_skip_grace else None
+            kind, key, options, admit, prepare_removal if can_skip_grace else None, cached
         )
-        # Webhooks and policies must not see a stale object, or the same request twice.
-        is_observed = self._admission.may_have_dynamic_admission(kind, client.user)
-        cached = None
-        if self._listers is not None and not is_observed:
-            cached = self._listers.get_raw_from_cache(kind, request.key)
         async with (
             self.quotas.pause_quota_updates(namespace) if kind is RESOURCE_QUOTAS else nullcontext()
         ):
-            outcome = await self._deleter.delete(request, cached)
-        if outcome.revision and self._listers is not None:
-            self._listers.record_write_revision(kind, outcome.revision)
-        client.stored_json = outcome.stored_json
-        return cast("ObjectT", outcome.obj), outcome.is_gone
+            read = partial(read_possibly_unreadable_object, self._store, kind, namespace, name)
+            delete_row = partial(self._deleter.delete, request)
+            committed = await _write_current_version(delete_row, cached, read)
+        client.stored_json = committed.stored_json if committed.revision else b""
+        return cast("ObjectT", committed.obj), committed.is_gone
+
+    def prepare_create(
+        self, kind: ResourceKind[ObjectT], item: ObjectT | Object, options: WriteOptions
+    ) -> Awaitable[PreparedWrite]:
+        """Decode, default, admit and validate a new object. Raises `StatusError`."""
+        return self._creator.prepare(kind, cast("Object", item), options)
+
+    def prepare_replica(self, template: PreparedWrite) -> Awaitable[PreparedWrite]:
+        """Copy an uncommitted create, with a new generated name and uid but the same admission."""
+        return self._creator.prepare_replica(template)
+
+    def prepare_update(
+        self,
+        kind: ResourceKind[ObjectT],
+        row: KeyValue,
+        change: Callable[[ObjectT], ObjectT | Object],
+        options: WriteOptions,
+    ) -> Awaitable[PreparedWrite]:
+        """Change, default, admit and validate a readable stored object. Raises `StatusError`."""
+        return self._updater.prepare(kind, row, change, options)
+
+    def commit(self, writes: Sequence[PreparedWrite]) -> Awaitable[list[CommittedWrite]]:
+        """Store creates or updates of one kind and namespace in one transaction: all, or none.
+
+        After a conflict they are prepared again. Raises `StatusError` if one is rejected, and the
+        errors of the store, such as `TooLarge` for the transaction as a whole.
+        """
+        return self._committer.commit(writes)
+
+    def _cached_object_to_update(
+        self, kind: ResourceKind, key: ObjectKey, options: WriteOptions
+    ) -> KeyValue | None:
+        """Return the cached object if an update should start from it, not from a store read."""
+        if self._listers is None:
+            return None
+        if version := options.replaced_version:
+            cached = self._listers.get_raw_from_cache(kind, key)
+            return cached if cached and str(cached.mod_revision) == version else None
+        if not self._is_store_remote():
+            return None  # A second attempt after a stale object would cost more than many reads.
+        if self._admission.may_have_dynamic_admission(kind, options.user):
+            return None  # Webhooks and policies must not see a stale object.
+        return self._listers.get_raw_from_cache(kind, key)
 
     async def _purge_namespace_when_etcd_is_full(self, namespace: str) -> None:
         """Delete a namespace's objects directly, when etcd is too full to mark it terminating."""
@@ -312,19 +353,13 @@ class Registry:
         await self._admission.mutate(attributes)
         await self._admission.validate(attributes)
 
-    async def update_many(
-        self,
-        kind: ResourceKind[ObjectT],
-        updates: Sequence[BatchUpdateItem[ObjectT]],
-        *,
-        atomic: bool = False,
-    ) -> list[int]:
-        """Update objects in batches, without admission; see `batches.update_many`."""
-        return await update_many(self._store, kind, updates, atomic=atomic)
+    async def has_dynamic_admission(self, kind: ResourceKind, options: WriteOptions) -> bool:
+        """Return whether admission webhooks or policies can see a write."""
+        return await self._admission.has_dynamic_admission(kind, options.user)
 
-    async def create_many(self, kind: ResourceKind[ObjectT], items: Sequence[ObjectT]) -> int:
-        """Create already defaulted objects in batches, without admission; return how many."""
-        return await self._creator.create_many(kind, cast("Sequence[Object]", items))
+    async def can_replicas_share_admission(self, kind: ResourceKind, namespace: str) -> bool:
+        """Return whether replicas may share one admission: no quota, webhook or policy applies."""
+        return await self._creator.can_replicas_share_admission(kind, namespace)
 
     async def pod_topology_labels_for_node(self, node: str) -> dict[str, str]:
         """Return the node's zone and region labels, for pods that are bound without admission."""
@@ -334,6 +369,42 @@ class Registry:
         self, key: ObjectKey, binding: Binding, options: WriteOptions
     ) -> None:
         """Bind a pod to the node that a Binding names. Raises `StatusError`."""
-        await bind_pod_to_node(
-            self._store, key, binding, self.current_timestamp, is_dry_run=options.is_dry_run
-        )
+        assign_node = new_binding_update(key[1], binding, self.current_timestamp)
+        # Admission has seen the Binding. As in Kubernetes, it does not see the pod.
+        trusted = WriteOptions(is_validated=True, is_dry_run=options.is_dry_run)
+        await self.update(PODS, key, assign_node, trusted)
+
+
+async def _write_current_version(
+    write: Callable[[KeyValue], Awaitable[CommittedWrite]],
+    cached: KeyValue | None,
+    read: Callable[[], Awaitable[KeyValue]],
+) -> CommittedWrite:
+    """Update or delete an object, starting from its `cached` version to save a read.
+
+    A successful transaction proves that the cache was current. After an error, or if nothing was
+    written, the store is read, and the write is repeated if the cache was stale.
+    """
+    if cached is None:
+        return await write(await read())
+    try:
+        committed = await write(cached)
+    except StatusError as error:
+        if error.reason in RETRIES_EXHAUSTED_REASONS:
+            raise
+        if (current := await read()).mod_revision == cached.mod_revision:
+            raise
+    else:
+        if committed.revision or (current := await read()).mod_revision == cached.mod_revision:
+            return committed
+    return await write(current)
+
+
+def _response(committed: CommittedWrite) -> Object:
+    """Return the object of a create or update as a read would show it."""
+    write, item = committed.write, committed.obj
+    if committed.revision:
+        write.options.stored_json = committed.stored_json
+    elif write.row is not None:
+        item = with_update_timestamp(write.kind, item, write.row.value)
+    return with_defaults_of_reads(write.kind, item)

@@ -1,18 +1,22 @@
-"""Updates objects, like `Store.Update`: admission, validation, one compare-and-swap.
+"""Prepares an update, like `Store.Update` up to its call of the storage.
 
-The transaction compares the object's revision, so it replaces exactly the version from which the
-update was computed.
+An update is computed from one stored version, and its commit replaces exactly that version. After a
+conflict, all steps are repeated with the current one.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+import msgspec
+
 from decube.kit.cohorts import next_stage
 from decube.kit.offload import offload
-from decube.kube.errors import StatusError, bad_request, conflict
-from decube.kube.metadata import name_of
+from decube.kube.errors import bad_request, conflict
+from decube.kube.kinds import ResourceKind
+from decube.kube.metadata import Object, name_of
 from decube.kube.schema.json_values import deep_copy
 from decube.model.timestamps import rfc3339
 from decube.registry.admission.attributes import AdmissionAttributes
@@ -26,252 +30,137 @@ from decube.registry.decoding import decode_request_object
 from decube.registry.deletion import should_delete_during_update
 from decube.registry.field_conversion import ConvertingKindSchema, offload_with_conversions
 from decube.registry.field_manager import is_noop_update
-from decube.registry.full_store import update_unblocks_deletion
-from decube.registry.quotas.enforcer import QuotaWrite
-from decube.registry.reservations import plan_ip_and_port_release, plan_ip_and_port_reservations
+from decube.registry.options import WriteOptions
+from decube.registry.prepared import PreparedWrite
 from decube.registry.storage.rows import (
     decode_stored_object,
     encode_for_storage,
-    encode_update_for_storage,
-    encode_within_size_limit,
-    read_stored_object,
-    with_defaults_of_reads,
-    with_update_timestamp,
     without_dropped_fields,
 )
 from decube.registry.storage.stored_versions import require_defined_version
-from decube.registry.storage.transactions import (
-    NO_EXTRA_OPERATIONS,
-    EventTtlLeaseManager,
-    ExtraTxnOperations,
-    compare_and_swap_txn,
-    stored_object_after_conflict,
-)
+from decube.registry.storage.transactions import NO_EXTRA_OPERATIONS, ExtraTxnOperations
 from decube.registry.storage.unreadable import require_readable_object
 from decube.registry.storage.versioned_store import (
-    convert_dry_run_object_for_response,
-    convert_written_object_for_response,
     needs_storage_version_migration,
-    store_with_version_conversion,
+    row_in_request_version,
 )
-from decube.store.types import Delete, KeyRange, KeyValue, Operation, Put
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable
 
     from decube.kit.clock import Clock
-    from decube.kube.kinds import ResourceKind
-    from decube.kube.metadata import Object, ObjectKey
-    from decube.model.cluster_networks import ClusterNetworks
     from decube.registry.admission.chain import AdmissionChain
-    from decube.registry.cache.listers import ObjectLister
-    from decube.registry.options import WriteOptions
-    from decube.registry.quotas.enforcer import QuotaEnforcer
-    from decube.registry.storage.conflicts import ConflictRetrier
+    from decube.registry.prepared import Effect
+    from decube.registry.reservations import AddressAllocator
     from decube.registry.storage.node_leases import NodeLeaseStore
-    from decube.store.protocol import Store
+    from decube.registry.webhooks.conversion import CustomResourceConverter
+    from decube.store.types import KeyValue
+
+
+class _UpdateRequest(msgspec.Struct, frozen=True):
+    """What all attempts of an update have in common."""
+
+    kind: ResourceKind
+    change: Callable[[Any], Any]
+    options: WriteOptions
+    warning_count: int
+    """How many warnings the request had before its first attempt."""
+
+
+class _UpdatedObject(msgspec.Struct, frozen=True):
+    """An object before and after an update, and what the update adds to the transaction."""
+
+    old: Object
+    new: Object
+    is_noop: bool
+    extra: ExtraTxnOperations = NO_EXTRA_OPERATIONS
+    updated_at: str = ""
 
 
 class ObjectUpdater:
-    """Updates objects for the `Registry`: defaults, admits, validates and stores them."""
+    """Prepares the updates of the `Registry`."""
 
-    def __init__(  # noqa: PLR0913 - the collaborators that `Registry` shares with it
+    def __init__(
         self,
-        store: Store,
         clock: Clock,
         *,
-        listers: ObjectLister | None,
         admission: AdmissionChain,
-        quotas: QuotaEnforcer,
-        retrier: ConflictRetrier,
-        event_leases: EventTtlLeaseManager,
+        allocator: AddressAllocator,
+        converter: CustomResourceConverter | None,
         node_leases: NodeLeaseStore | None,
-        networks: ClusterNetworks,
-        is_store_remote: Callable[[], bool],
     ) -> None:
-        self._store = store
         self._clock = clock
-        self._listers = listers
-        self._converter = None if listers is None else listers.converter
         self._admission = admission
-        self._quotas = quotas
-        self._retrier = retrier
-        self._event_leases = event_leases
+        self._allocator = allocator
+        self._converter = converter
         self._node_leases = node_leases
-        self._networks = networks
-        self._plan_reservations = partial(
-            plan_ip_and_port_reservations, store, networks=networks, reserved=admission.reserved
-        )
-        self._is_store_remote = is_store_remote
 
-    async def update(
-        self,
-        kind: ResourceKind,
-        key: ObjectKey,
-        change: Callable[[Any], Any],
-        options: WriteOptions,
-    ) -> Object:
-        """Replace an object with the result of `change`; see `Registry.update`."""
-        if (cached := self._cached_object_to_update(kind, key, options)) is not None:
-            updated = await self._update_from_cached_object(kind, cached, change, options)
+    def prepare(
+        self, kind: ResourceKind, row: KeyValue, change: Callable[[Any], Any], options: WriteOptions
+    ) -> Awaitable[PreparedWrite]:
+        """Prepare the update of a stored object; see `Registry.prepare_update`."""
+        return self._prepare(_UpdateRequest(kind, change, options, len(options.warnings)), row)
+
+    async def _prepare(
+        self, request: _UpdateRequest, row: KeyValue, *, is_retry: bool = False
+    ) -> PreparedWrite:
+        kind, options = request.kind, request.options
+        if is_retry:
+            require_readable_object(kind, row)
+            del options.warnings[request.warning_count :]  # They were about an outdated object.
+        if options.is_validated:
+            readable = await row_in_request_version(kind, row, self._converter)
+            old = decode_stored_object(kind, readable.value, row.mod_revision)
+            new = request.change(old)
+            updated = _UpdatedObject(old, new, is_noop=new is old)
         else:
-            store = store_with_version_conversion(self._store, kind, self._converter)
-            row = await read_stored_object(store, kind, *key)
-            updated = await self._update_with_retries(store, kind, row, change, options)
-        return with_defaults_of_reads(kind, updated)
-
-    async def update_quota(
-        self,
-        kind: ResourceKind,
-        key: ObjectKey,
-        change: Callable[[Any], Any],
-        options: WriteOptions,
-    ) -> Object:
-        """Update a ResourceQuota, while the writes that would change its usage are paused."""
-        async with self._quotas.pause_quota_updates(key[0]):
-            return await self.update(kind, key, change, options)
-
-    def _cached_object_to_update(
-        self, kind: ResourceKind, key: ObjectKey, options: WriteOptions
-    ) -> KeyValue | None:
-        """Return the cached object if an update should start from it, not from a store read."""
-        if self._listers is None:
-            return None
-        if version := options.replaced_version:
-            cached = self._listers.get_raw_from_cache(kind, key)
-            return cached if cached and str(cached.mod_revision) == version else None
-        if not self._is_store_remote():
-            return None  # A second attempt after a stale object would cost more than many reads.
-        if self._admission.may_have_dynamic_admission(kind, options.user):
-            return None  # Webhooks and policies must not see a stale object.
-        return self._listers.get_raw_from_cache(kind, key)
-
-    async def _update_from_cached_object(
-        self,
-        kind: ResourceKind,
-        row: KeyValue,
-        change: Callable[[Any], Any],
-        options: WriteOptions,
-    ) -> Object:
-        """Update an object starting from its cached, possibly stale, key-value pair.
-
-        A successful compare-and-swap proves that the cache was current. After an error or a no-op
-        update, the store is read, and the update is repeated if the cache was stale.
-        """
-        warning_count = len(options.warnings)
-        try:
-            updated = await self._update_with_retries(self._store, kind, row, change, options)
-        except StatusError as error:
-            if error.reason == "Timeout":
-                raise
-            current = await read_stored_object(self._store, kind, *kind.parse_key(row.key))
-            if current.mod_revision == row.mod_revision:
-                raise
-        else:
-            if updated["metadata"]["resourceVersion"] != str(row.mod_revision):
-                return updated
-            current = await read_stored_object(self._store, kind, *kind.parse_key(row.key))
-            if current.mod_revision == row.mod_revision:
-                return updated
-        del options.warnings[warning_count:]
-        return await self._update_with_retries(self._store, kind, current, change, options)
-
-    def _update_with_retries(
-        self,
-        store: Store,
-        kind: ResourceKind,
-        row: KeyValue,
-        change: Callable[[Any], Any],
-        options: WriteOptions,
-    ) -> Awaitable[Object]:
-        warning_count = len(options.warnings)
-
-        async def attempt(row: KeyValue, *, is_retry: bool) -> Object | KeyValue | None:
-            if is_retry:
-                require_readable_object(kind, row)
-            del options.warnings[warning_count:]  # They were about an outdated object.
-            await next_stage()
-            stored, old, new, weight = await _compute_updated_object(kind, row, change, options)
-            expected_version = new["metadata"].pop("resourceVersion", "")
-            if expected_version not in ("", "0", str(row.mod_revision)):
-                raise conflict(kind, kind.parse_key(row.key)[1])
-            if self._node_leases is not None and self._node_leases.try_renew_in_memory(
-                row, new, old, options
-            ):
-                renewed = {**old, "spec": new["spec"]}
-                # In the field order of later renewals, so that the client's next request matches.
-                options.stored_json = encode_for_storage(kind, renewed)
-                return renewed
-            new["metadata"]["resourceVersion"] = str(row.mod_revision)
-            attributes = AdmissionAttributes(
-                kind=kind, operation="UPDATE", new=new, old=old, options=options
-            )
-            now = rfc3339(self._clock.now())
-            new = await self._mutate_and_validate_update(attributes, now, weight)
-            await next_stage()
-            is_noop = is_noop_update(new, stored) and not needs_storage_version_migration(
-                store, kind, row
-            )
-            read_taken = is_retry or options.is_dry_run
-            new, extra = (
-                (new, NO_EXTRA_OPERATIONS)
-                if is_noop
-                else await self._plan_reservations(kind, new, old, read_taken=read_taken)
-            )
-            attributes.new = new
-            await self._admission.validate(attributes)
-            if is_noop:
-                return with_update_timestamp(kind, old, row.value)
-            encode = partial(encode_update_for_storage, kind, row=row, now=now)
-            value = encode_within_size_limit(encode, new, is_applied=options.is_applied)
-            if options.is_dry_run:
-                await self._quotas.check_dry_run_against_quotas(_as_write(attributes, row, value))
-                new = with_update_timestamp(kind, new, row.value)
-                return await convert_dry_run_object_for_response(store, new)
-            lease = await self._event_leases.get_or_grant_etcd_lease_if_event(kind) or row.lease
-            write: Operation = Put(row.key, value, lease)
-            if should_delete_during_update(new):
-                write, extra = (
-                    Delete(KeyRange(row.key)),
-                    await plan_ip_and_port_release(self._store, kind, old),
-                )
-            outcome = await self._commit_update(store, row, write, extra, attributes)
-            if not isinstance(outcome, int):
-                return outcome
-            new["metadata"]["resourceVersion"], options.stored_json = str(outcome), value
-            if isinstance(write, Delete):
-                return new
-            return await convert_written_object_for_response(store, new)
-
-        return self._retrier.write_with_retry_on_conflict(store, kind, row, attempt)
-
-    async def _commit_update(
-        self,
-        store: Store,
-        row: KeyValue,
-        write: Operation,
-        extra: ExtraTxnOperations,
-        attributes: AdmissionAttributes,
-    ) -> int | KeyValue | None:
-        """Store an update and its ResourceQuota usage by compare-and-swap. Raises `StatusError`."""
-        kind = attributes.kind
-        growth_bytes = len(write.value) - row.value_size if isinstance(write, Put) else 0
-        frees_space = isinstance(write, Delete) or update_unblocks_deletion(
-            attributes, growth_bytes
+            updated = await self._change_admit_and_validate(request, row, is_retry=is_retry)
+        return PreparedWrite(
+            kind=kind,
+            key=row.key,
+            operation="UPDATE",
+            effect=_effect_of_update(updated),
+            options=options,
+            new=updated.new,
+            old=updated.old,
+            row=row,
+            extra=updated.extra,
+            updated_at=updated.updated_at,
+            prepare_again=partial(self._prepare, request, is_retry=True),
         )
-        txn = compare_and_swap_txn(row, write, extra + attributes.extra, frees_space=frees_space)
+
+    async def _change_admit_and_validate(
+        self, request: _UpdateRequest, row: KeyValue, *, is_retry: bool
+    ) -> _UpdatedObject:
+        """Run all steps of an update, in upstream's order. Raises `StatusError`."""
+        kind, change, options = request.kind, request.change, request.options
         await next_stage()
-        charged = _as_write(attributes, row, write.value if isinstance(write, Put) else b"")
-        result = await self._quotas.commit_with_quota_usage(store, txn, charged)
-        if not result.succeeded:
-            current = stored_object_after_conflict(result.results)
-            is_conditional = attributes.options.replaced_version == str(row.mod_revision)
-            if is_conditional and current and current.mod_revision != row.mod_revision:
-                raise conflict(kind, kind.parse_key(row.key)[1])  # no retry can succeed
-            return current
-        if self._listers is not None:
-            self._listers.record_write_revision(kind, result.revision)
-        return result.revision
+        readable = await row_in_request_version(kind, row, self._converter)
+        stored, old, new, weight = await _compute_updated_object(kind, readable, change, options)
+        if new["metadata"].pop("resourceVersion", "") not in ("", "0", str(row.mod_revision)):
+            raise conflict(kind, kind.parse_key(row.key)[1])
+        if self._node_leases is not None and self._node_leases.try_renew_in_memory(
+            row, new, old, options
+        ):
+            renewed = {**old, "spec": new["spec"]}
+            # In the field order of later renewals, so that the client's next request matches.
+            options.stored_json = encode_for_storage(kind, renewed)
+            return _UpdatedObject(old, renewed, is_noop=True)
+        new["metadata"]["resourceVersion"] = str(row.mod_revision)
+        attributes = AdmissionAttributes(
+            kind=kind, operation="UPDATE", new=new, old=old, options=options
+        )
+        now = rfc3339(self._clock.now())
+        new = await self._mutate_and_validate_update(attributes, now, weight)
+        await next_stage()
+        if is_noop_update(new, stored) and not needs_storage_version_migration(kind, row):
+            await self._admission.validate(attributes)
+            return _UpdatedObject(old, old, is_noop=True)
+        new, extra = await self._allocator.allocate(kind, new, old, options, is_retry=is_retry)
+        attributes.new = new
+        await self._admission.validate(attributes)
+        extra += attributes.extra
+        return _UpdatedObject(old, new, is_noop=False, extra=extra, updated_at=now)
 
     async def _mutate_and_validate_update(
         self, attributes: AdmissionAttributes, now: str, weight: int
@@ -294,16 +183,17 @@ class ObjectUpdater:
             weight,
             prepare_and_validate_update,
             attributes,
-            self._networks,
+            self._allocator.networks,
             is_mutated=new is not unmutated,
         )
         await validate_cel_and_raise_errors(attributes, errors)
         return new
 
 
-def _as_write(attributes: AdmissionAttributes, row: KeyValue, value: bytes) -> QuotaWrite:
-    new, old, user = attributes.new or {}, attributes.old, attributes.options.user
-    return QuotaWrite(attributes.kind, new, old, len(value), row.value_size, user)
+def _effect_of_update(updated: _UpdatedObject) -> Effect:
+    if updated.is_noop:
+        return "none"
+    return "remove" if should_delete_during_update(updated.new) else "store"
 
 
 async def _compute_updated_object(

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from contextlib import suppress
+from typing import TYPE_CHECKING, NamedTuple
 
 import structlog
 
@@ -21,13 +22,13 @@ from decube.kube.metadata import ObjectKey, uid_of, with_annotations
 from decube.kube.pods import DEFAULT_SCHEDULER
 from decube.kube.volumes import BOUND_BY_CONTROLLER, SELECTED_NODE, new_claim_ref
 from decube.model.timestamps import rfc3339
-from decube.registry.batches import BATCH_SIZE_MAX, BatchUpdateItem
-from decube.registry.binding import pod_binding_conflict_reason, with_node_assigned
+from decube.registry.batches import BATCH_SIZE_MAX, TRANSACTION_LIMIT_ERRORS, write_each
+from decube.registry.binding import require_bindable_pod, with_node_assigned
 from decube.registry.options import DeleteOptions, WriteOptions
 from decube.scheduler.preemption import PREEMPTION_REASON
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from decube.kit.clock import Clock
     from decube.kube.api import (
@@ -37,11 +38,21 @@ if TYPE_CHECKING:
         PodCondition,
         PodStatus,
     )
+    from decube.registry.batches import WriteOutcome
+    from decube.registry.prepared import CommittedWrite
     from decube.registry.service import Registry
     from decube.scheduler.algorithm import PodAwaitingVolumeBinding, PodBinding, SchedulingFailure
     from decube.scheduler.queue import QueuedPod
+    from decube.store.types import KeyValue
 
 _log = structlog.get_logger("decube.scheduler")
+
+
+class _PodUpdate(NamedTuple):
+    """The version of a pod that the scheduler has seen, and the change to make."""
+
+    row: KeyValue
+    change: Callable[[Pod], Pod]
 
 
 class Binder:
@@ -58,17 +69,20 @@ class Binder:
     async def bind_pods(self, bindings: Sequence[PodBinding], *, atomic: bool = False) -> list[int]:
         """Bind pods to nodes. Return each pod's new `resourceVersion`, 0 if its binding failed."""
         now = rfc3339(self._clock.now())
-        together = atomic and len(bindings) <= BATCH_SIZE_MAX  # The limit of one transaction.
         labels_for = self._registry.pod_topology_labels_for_node
+        outcomes: Sequence[WriteOutcome]
         try:
             updates = [
                 _new_pod_binding_update(binding, await labels_for(binding.node), now)
                 for binding in bindings
             ]
-            revisions = await self._registry.update_many(PODS, updates, atomic=together)
+            outcomes = await (self._update_gang(updates) if atomic else self._update_each(updates))
         except (StatusError, DecubeError) as error:
-            _log.warning("failed to bind pods", count=len(bindings), error=str(error))
-            return [0] * len(bindings)
+            outcomes = [error] * len(bindings)
+        _log_failed_updates("failed to bind pods", outcomes)
+        revisions = [
+            0 if isinstance(outcome, Exception) else outcome.revision for outcome in outcomes
+        ]
         for (pod, node), revision in zip(bindings, revisions, strict=True):
             if revision:
                 message = f"Successfully assigned {'/'.join(pod.key)} to {node}"
@@ -119,17 +133,43 @@ class Binder:
                 if not await self._delete_preemption_victim(failure, key, victim.uid):
                     to_retry.add(failure.pod)
 
+        outcomes = await self._update_each(updates)
+        _log_failed_updates("failed to update the status of unschedulable pods", outcomes)
+        for failure, outcome in zip(changed, outcomes, strict=True):
+            if not isinstance(outcome, Exception):
+                failure.pod.message = failure.message
+            elif not _is_stale_pod_error(outcome):
+                to_retry.add(failure.pod)
+        # A pod whose nomination is not stored must not cost others their place.
+        preemptions = [
+            failure for failure in failures if failure.victims and failure.pod not in to_retry
+        ]
         try:
-            revisions = await self._registry.update_many(PODS, updates)
-            for failure, revision in zip(changed, revisions, strict=True):
-                if revision:  # Otherwise the pod's next failure writes its status again.
-                    failure.pod.message = failure.message
-            preemptions = (failure for failure in failures if failure.victims)
             await for_each_concurrently(preemptions, preempt)
-        except (StatusError, DecubeError) as error:
-            _log.warning("failed to update the status of unschedulable pods", error=str(error))
+        except DecubeError as error:
+            _log.warning("failed to preempt pods", error=str(error))
             return {failure.pod for failure in failures}
         return to_retry
+
+    async def _update_gang(self, updates: Sequence[_PodUpdate]) -> Sequence[WriteOutcome]:
+        """Update all pods or none, unless they exceed the limits of one transaction."""
+        if len(updates) <= BATCH_SIZE_MAX:
+            with suppress(*TRANSACTION_LIMIT_ERRORS):
+                return await self._commit_updates(updates)
+        return await self._update_each(updates)
+
+    async def _update_each(self, updates: Sequence[_PodUpdate]) -> Sequence[WriteOutcome]:
+        async def update_alone(update: _PodUpdate) -> CommittedWrite:
+            (committed,) = await self._commit_updates([update])
+            return committed
+
+        return await write_each(updates, update_alone)
+
+    async def _commit_updates(self, updates: Sequence[_PodUpdate]) -> list[CommittedWrite]:
+        """Update pods in one transaction. Admission, and so a webhook, does not see them."""
+        registry, options = self._registry, WriteOptions(is_validated=True)
+        writes = [await registry.prepare_update(PODS, *update, options) for update in updates]
+        return await registry.commit(writes)
 
     async def _set_selected_node_on_claim(self, claim_key: ObjectKey, node: str) -> None:
         """Annotate a claim with the selected node, for its provisioner."""
@@ -178,22 +218,28 @@ class Binder:
         return True
 
 
-def _new_pod_binding_update(
-    binding: PodBinding, labels: dict[str, str], now: str
-) -> BatchUpdateItem:
-    """Return the storage update that sets a pod's `nodeName`, unless the binding conflicts."""
-
-    def bind(pod: Pod) -> Pod | None:
-        return (
-            None
-            if pod_binding_conflict_reason(pod, binding.pod.uid)
-            else with_node_assigned(pod, binding.node, now, labels)
-        )
-
-    return BatchUpdateItem(binding.pod.row, bind)
+def _is_stale_pod_error(error: Exception) -> bool:
+    """Return whether a pod was deleted or bound meanwhile, which its watch event will show."""
+    return isinstance(error, StatusError) and error.reason in ("NotFound", "Conflict")
 
 
-def _new_unschedulable_status_update(failure: SchedulingFailure, now: str) -> BatchUpdateItem:
+def _log_failed_updates(message: str, outcomes: Sequence[WriteOutcome]) -> None:
+    errors = (outcome for outcome in outcomes if isinstance(outcome, Exception))
+    if unexpected := [error for error in errors if not _is_stale_pod_error(error)]:
+        _log.warning(message, count=len(unexpected), error=str(unexpected[0]))
+
+
+def _new_pod_binding_update(binding: PodBinding, labels: dict[str, str], now: str) -> _PodUpdate:
+    """Return the update that sets a pod's `nodeName`, unless the binding conflicts."""
+
+    def bind(pod: Pod) -> Pod:
+        require_bindable_pod(pod, binding.pod.uid)
+        return with_node_assigned(pod, binding.node, now, labels)
+
+    return _PodUpdate(binding.pod.row, bind)
+
+
+def _new_unschedulable_status_update(failure: SchedulingFailure, now: str) -> _PodUpdate:
     """Return the update that sets a pod's `PodScheduled` condition and `nominatedNodeName`."""
     condition: PodCondition = {
         "type": "PodScheduled",
@@ -202,20 +248,17 @@ def _new_unschedulable_status_update(failure: SchedulingFailure, now: str) -> Ba
         "message": failure.message,
     }
 
-    def update_status(pod: Pod) -> Pod | None:
-        if pod_binding_conflict_reason(pod, failure.pod.uid):
-            return None
+    def update_status(pod: Pod) -> Pod:
+        require_bindable_pod(pod, failure.pod.uid)
         status = _status_with_condition(pod, condition, now)
         if failure.nominated_node:
             status["nominatedNodeName"] = failure.nominated_node
         else:
             status.pop("nominatedNodeName", None)
-        if status == pod.get("status"):
-            failure.pod.message = failure.message  # A former leader has written it.
-            return None
-        return {**pod, "status": status}
+        # A former leader may have written the same.
+        return pod if status == pod.get("status") else {**pod, "status": status}
 
-    return BatchUpdateItem(failure.pod.row, update_status)
+    return _PodUpdate(failure.pod.row, update_status)
 
 
 def _status_with_condition(pod: Pod, condition: PodCondition, now: str) -> PodStatus:

@@ -362,7 +362,7 @@ async def test_a_definition_with_an_old_error_stays_writable(api: OwnApi) -> Non
     embedded_resource = {"type": "object", "x-kubernetes-embedded-resource": True}
     schema = {"openAPIV3Schema": {"type": "object", "properties": {"a": embedded_resource}}}
     crd = definition("example.com", schema=schema)
-    await api.registry.create_many(CUSTOM_RESOURCE_DEFINITIONS, [crd])
+    await api.registry.create(CUSTOM_RESOURCE_DEFINITIONS, crd, WriteOptions(is_validated=True))
     await set_versions(api, {"schema": schema, "deprecated": True})
 
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
+from structlog.testing import capture_logs
 from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX, wait_until_asleep
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
+from decube.kit.tasks import cancel_and_wait
 from decube.kube.events import EventRecorder, InvolvedObject, PendingEvent
 from decube.kube.kinds import EVENTS, NAMESPACES
 from decube.registry.cache.watch_cache import WatchCache
@@ -17,6 +19,7 @@ from decube.registry.event_sink import RegistryEventSink
 from decube.registry.options import WriteOptions
 from decube.registry.service import Registry
 from decube.registry.storage.rows import decode_stored_object
+from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -59,6 +62,31 @@ async def test_a_repeated_event_is_counted_and_written_later() -> None:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def test_an_event_that_is_rejected_is_logged_and_spares_its_batch() -> None:
+    async with embedded() as store:
+        clock = ManualClock()
+        registry = Registry(store, clock, SequentialIds())
+        await registry.create(NAMESPACES, {"metadata": {"name": "default"}}, WriteOptions())
+        recorder = EventRecorder(RegistryEventSink(registry, clock, "tester"), clock)
+        for uid in ("1", "2" * 2**21):
+            recorder.record(
+                PendingEvent(InvolvedObject("v1", "Pod", "default", "a", uid), "A", "a")
+            )
+        with capture_logs() as logs:
+            running = asyncio.create_task(recorder.run())
+            await wait_until_asleep(clock)
+            await clock.advance(1)
+            # The recorder sleeps again only after it has written the batch.
+            recorder.record(PendingEvent(InvolvedObject("v1", "Pod", "default", "b", ""), "B", "b"))
+            await wait_until_asleep(clock)
+            await cancel_and_wait(running)
+        (line,) = logs
+        assert (line["log_level"], line["count"]) == ("warning", 1)
+        assert "at most 1572864 are allowed" in line["error"]
+        stored = await store.range(RangeRequest(range=KeyRange.prefix(EVENTS.key("default", ""))))
+        assert stored.count == 1
 
 
 class MemorySink:

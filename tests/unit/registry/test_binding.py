@@ -1,4 +1,4 @@
-"""Pods are bound to nodes through the `binding` subresource, or in batches."""
+"""Pods are bound to nodes through the `binding` subresource."""
 
 from __future__ import annotations
 
@@ -8,23 +8,17 @@ import pytest
 from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
-from decube.kit.errors import Unavailable
 from decube.kit.ids import SequentialIds
 from decube.kube.errors import StatusError
 from decube.kube.kinds import NAMESPACES, PODS
-from decube.registry.batches import BatchUpdateItem, update_many
-from decube.registry.binding import with_node_assigned
-from decube.registry.options import DeleteOptions, WriteOptions
+from decube.registry.options import WriteOptions
 from decube.registry.service import Registry
-from decube.registry.storage.rows import read_stored_object
-from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from decube.kube.metadata import Object
     from decube.store.protocol import Store
-    from decube.store.types import Txn, TxnResult
 
 
 @pytest.fixture
@@ -89,60 +83,3 @@ async def test_a_binding_is_for_the_pod_of_its_url(registry: Registry) -> None:
     binding = {"metadata": {"name": "b"}, "target": {"name": "node-1"}}
     with pytest.raises(StatusError, match="name in URL does not match"):
         await registry.bind_pod_to_node(("default", "a"), binding, WriteOptions())
-
-
-def to_node(pod: Object) -> Object:
-    return with_node_assigned(pod, "node-1", "2026-01-01T00:00:00Z")
-
-
-async def test_many_pods_change_though_others_changed_them(
-    registry: Registry, store: Store
-) -> None:
-    rows = [await read_stored_object(store, PODS, "default", name) for name in ("a", "b")]
-    label = {"new": "yes"}
-    await registry.update(
-        PODS,
-        ("default", "a"),
-        lambda pod: {**pod, "metadata": {**pod["metadata"], "labels": label}},
-        WriteOptions(),
-    )
-    revisions = await registry.update_many(PODS, [BatchUpdateItem(row, to_node) for row in rows])
-    assert all(revisions)
-    pod = await registry.get(PODS, "default", "a")
-    assert (pod["metadata"]["labels"], pod["spec"]["nodeName"]) == (label, "node-1")
-
-
-@pytest.mark.parametrize("atomic", [True, False])
-async def test_a_deleted_pod_stops_only_its_group(
-    registry: Registry, store: Store, *, atomic: bool
-) -> None:
-    rows = [await read_stored_object(store, PODS, "default", name) for name in ("a", "b")]
-    await registry.delete(PODS, "default", "a", DeleteOptions(grace_period_seconds=0))
-    updates = [BatchUpdateItem(row, to_node) for row in rows]
-    revisions = await registry.update_many(PODS, updates, atomic=atomic)
-    assert [bool(revision) for revision in revisions] == [False, not atomic]
-
-
-async def test_each_binding_has_its_own_version(registry: Registry, store: Store) -> None:
-    """They shared one, so a watch that resumed after the first never got the second."""
-    rows = [await read_stored_object(store, PODS, "default", name) for name in ("a", "b")]
-    first, second = await registry.update_many(
-        PODS, [BatchUpdateItem(row, to_node) for row in rows]
-    )
-    assert 0 < first < second
-
-
-class StoreThatRejectsPodA(DelegatingStore):
-    async def txn(self, txn: Txn) -> TxnResult:
-        if txn.compares[0].range.key == PODS.key("default", "a"):
-            raise Unavailable("overloaded")
-        return await super().txn(txn)
-
-
-async def test_a_failed_binding_does_not_hide_the_others(registry: Registry, store: Store) -> None:
-    """The scheduler would take their nodes for free."""
-    rows = [await read_stored_object(store, PODS, "default", name) for name in ("a", "b")]
-    updates = [BatchUpdateItem(row, to_node) for row in rows]
-    revisions = await update_many(StoreThatRejectsPodA(store), PODS, updates)
-    bound = await registry.get(PODS, "default", "b")
-    assert revisions == [0, int(bound["metadata"]["resourceVersion"])]

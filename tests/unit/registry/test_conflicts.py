@@ -13,9 +13,9 @@ from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
 from decube.kube.errors import StatusError
 from decube.kube.kinds import CONFIG_MAPS, NAMESPACES
+from decube.registry.conflicts import RETRY_S_MAX
 from decube.registry.options import DeleteOptions, WriteOptions
 from decube.registry.service import Registry
-from decube.registry.storage.conflicts import RETRY_S_MAX
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable

@@ -12,6 +12,8 @@ from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
 from decube.kube.errors import StatusError
 from decube.kube.kinds import CONFIG_MAPS, NAMESPACES, PODS
+from decube.kube.metadata import key_of
+from decube.registry.batches import create_replicas_from_template
 from decube.registry.options import DeleteOptions, WriteOptions
 from decube.registry.service import Registry
 from decube.registry.storage.transactions import NamespaceLifecycle
@@ -37,20 +39,20 @@ async def test_copies_differ_in_name_uid_and_version(registry: Registry, size: i
     """They shared a version, so a watch that resumed after the first never got the others."""
     count = 300 if size == 1 else 5
     body = config_map(x="x" * size)
-    revision, names = await registry.create_replicas_from_template(
-        CONFIG_MAPS, body, WriteOptions(), count
+    outcomes = await create_replicas_from_template(
+        registry, CONFIG_MAPS, body, WriteOptions(), count
     )
-    created = [await registry.get(CONFIG_MAPS, "default", name) for name in names]
+    created = [await registry.get(CONFIG_MAPS, *key_of(outcome.obj)) for outcome in outcomes]
     assert len({item["metadata"]["uid"] for item in created}) == count
     assert len({item["metadata"]["resourceVersion"] for item in created}) == count
     assert all(item["data"] == body["data"] for item in created)
-    assert max(int(item["metadata"]["resourceVersion"]) for item in created) == revision
+    assert created == [outcome.obj for outcome in outcomes]
 
 
 async def test_copies_need_a_namespace(registry: Registry) -> None:
     with pytest.raises(StatusError, match='namespaces "other" not found'):
-        await registry.create_replicas_from_template(
-            CONFIG_MAPS, config_map("other"), WriteOptions(), 3
+        await create_replicas_from_template(
+            registry, CONFIG_MAPS, config_map("other"), WriteOptions(), 3
         )
 
 

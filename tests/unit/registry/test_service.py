@@ -199,7 +199,9 @@ async def test_two_nodes_cannot_have_the_same_pod_cidr(registry: Registry) -> No
 
 async def test_an_object_that_todays_rules_reject_stays_writable(registry: Registry) -> None:
     """Earlier releases stored finalizers without a domain. Only new errors are rejected."""
-    await registry.create_many(CONFIG_MAPS, [config_map(finalizers=["plain"])])
+    await registry.create(
+        CONFIG_MAPS, config_map(finalizers=["plain"]), WriteOptions(is_validated=True)
+    )
 
     def update(**metadata: object) -> Awaitable[object]:
         return registry.update(

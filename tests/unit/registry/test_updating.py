@@ -61,7 +61,7 @@ async def set_status(
 
 async def test_a_pod_without_a_default_stays_immutable(registry: Registry) -> None:
     """The missing default caused the same error as any change of the spec, which was tolerated."""
-    await registry.create_many(PODS, [item(pod_spec())])
+    await registry.create(PODS, item(pod_spec()), WriteOptions(is_validated=True))
 
     def label(pod: Object) -> Object:
         return {**pod, "metadata": {**pod["metadata"], "labels": {"a": "b"}}}

@@ -25,12 +25,11 @@ from decube.kube.kinds import (
     built_in_kind,
 )
 from decube.kube.volumes import SELECTED_NODE
-from decube.registry.batches import BatchUpdateItem
 from decube.registry.cache.listers import ObjectLister
 from decube.registry.cache.watch_caches import WatchCacheManager
 from decube.registry.options import DeleteOptions, WriteOptions
 from decube.registry.service import Registry
-from decube.registry.storage.rows import decode_stored_object, read_stored_object
+from decube.registry.storage.rows import decode_stored_object
 from decube.scheduler.pod_info import GROUP_LABEL, GROUP_SIZE_LABEL
 from decube.scheduler.start import run_scheduler_once_node_or_pod_exists
 
@@ -331,8 +330,9 @@ async def test_a_pod_that_cannot_be_read_delays_no_other(cluster: Cluster) -> No
         spec = {**pod["spec"], "affinity": {"nodeAffinity": affinity}, "schedulingGates": []}
         return {**pod, "spec": spec}
 
-    row = await read_stored_object(cluster.store, PODS, "default", "wrong")
-    assert await cluster.registry.update_many(PODS, [BatchUpdateItem(row, spoil)])
+    await cluster.registry.update(
+        PODS, ("default", "wrong"), spoil, WriteOptions(is_validated=True)
+    )
     await cluster.pod("right")
     assert await cluster.node_of("right") == "node-1"
 

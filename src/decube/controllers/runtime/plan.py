@@ -33,6 +33,7 @@ from decube.kube.metadata import (
 )
 from decube.kube.schema.json_values import deep_copy
 from decube.registry.admission.webhooks.admission_review import WebhookDenial
+from decube.registry.batches import create_replicas_from_template
 from decube.registry.options import DeleteOptions, WriteOptions
 from decube.registry.service import Registry
 
@@ -263,9 +264,17 @@ class ApiWriteResults(msgspec.Struct):
         ordered = sorted(self.rejected, key=lambda rejection: isinstance(rejection[0], UpdateStep))
         return ordered[0][1] if ordered else None
 
-    def record_write_error(self, step: Step, error: StatusError) -> None:
-        """Record that an API write was rejected, ignoring errors caused by a stale watch cache."""
-        if isinstance(error, WebhookDenial):  # a webhook can respond with any reason
+    def record_write(self, step: Step, revision: int, name: str) -> None:
+        """Record that an API write has written an object."""
+        self.succeeded.append((step, name))
+        resource = step.kind.group_resource
+        self.revisions[resource] = max(revision, self.revisions.get(resource, 0))
+
+    def record_write_error(self, step: Step, error: Exception) -> None:
+        """Record that an API write failed, ignoring errors caused by a stale watch cache."""
+        if not isinstance(error, StatusError):
+            self.error = self.error or error
+        elif isinstance(error, WebhookDenial):  # a webhook can respond with any reason
             self.rejected.append((step, error))
         elif error.reason == "AlreadyExists":
             self.name_conflict = True
@@ -361,15 +370,12 @@ async def _send_api_writes_concurrently(
             if isinstance(step, CreateStep) and _should_skip_remaining_creates(result, step.kind):
                 continue
             try:
-                revision, names = await _send_api_write(registry, step, field_manager)
-            except StatusError as error:
-                result.record_write_error(step, error)
+                if isinstance(step, CreateStep) and step.copies > 1:
+                    await _create_replicas(registry, step, field_manager, result)
+                else:
+                    result.record_write(step, *await _send_api_write(registry, step, field_manager))
             except Exception as error:  # noqa: BLE001 - returned along with the successful writes
-                result.error = result.error or error
-            else:
-                result.succeeded += [(step, name) for name in names]
-                resource = step.kind.group_resource
-                result.revisions[resource] = max(revision, result.revisions.get(resource, 0))
+                result.record_write_error(step, error)
 
     if len(steps) > 1:
         await asyncio.gather(*(run_worker() for _ in steps[:_CONCURRENT_STEPS_MAX]))
@@ -395,27 +401,34 @@ def _should_skip_remaining_creates(result: ApiWriteResults, kind: ResourceKind) 
     return result.error is not None or kind in rejected_kinds
 
 
-async def _send_api_write(
-    registry: Registry, step: Step, field_manager: str
-) -> tuple[int, list[str]]:
-    """Send a create, update or delete. Return the last revision and the written objects' names."""
+async def _create_replicas(
+    registry: Registry, step: CreateStep[Any], field_manager: str, result: ApiWriteResults
+) -> None:
+    """Create the `copies` of a step, and add the outcome of each to `result`."""
+    options = WriteOptions(manager=field_manager)
+    for outcome in await create_replicas_from_template(
+        registry, step.kind, step.obj, options, step.copies
+    ):
+        if isinstance(outcome, Exception):
+            result.record_write_error(step, outcome)
+        else:
+            result.record_write(step, outcome.revision, name_of(outcome.obj))
+
+
+async def _send_api_write(registry: Registry, step: Step, field_manager: str) -> tuple[int, str]:
+    """Send a create, update or delete. Return the object's revision and name."""
     if isinstance(step, CreateStep):
-        options = WriteOptions(manager=field_manager)
-        if step.copies > 1:
-            return await registry.create_replicas_from_template(
-                step.kind, step.obj, options, step.copies
-            )
-        written = await registry.create(step.kind, step.obj, options)
+        written = await registry.create(step.kind, step.obj, WriteOptions(manager=field_manager))
     elif isinstance(step, UpdateStep):
         if step.precondition is not None and not await step.precondition(registry):
-            return 0, [step.name]
+            return 0, step.name
         options = WriteOptions(manager=field_manager, subresource=step.subresource)
         key = (step.namespace, step.name)
         kind = await registry.kind_for_cleanup(step.kind, key) if step.is_cleanup else step.kind
         written = await registry.update(kind, key, step.mutate, options)
     else:
         written = await _send_delete(registry, step, field_manager)
-    return int(metadata_of(written)["resourceVersion"]), [name_of(written)]
+    return int(metadata_of(written)["resourceVersion"]), name_of(written)
 
 
 async def _send_delete(registry: Registry, step: DeleteStep, field_manager: str) -> Object:

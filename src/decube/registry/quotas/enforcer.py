@@ -55,7 +55,7 @@ from decube.registry.quotas.write_queue import QuotaUpdate, QuotaWriteQueue
 from decube.registry.storage.rows import encode_for_storage
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Sequence
     from contextlib import AbstractAsyncContextManager
     from datetime import datetime
 
@@ -132,35 +132,45 @@ class QuotaEnforcer:
         rows = listers.list_raw_from_cache(RESOURCE_QUOTAS, namespace) if listers else ()
         return read_storage_allowance(rows) if rows else _UNLIMITED
 
-    async def check_dry_run_against_quotas(self, write: QuotaWrite) -> None:
-        """Raise a 403 `StatusError` if a write would exceed a quota. For dry runs."""
-        if self._listers is None or not (_can_increase_usage(write) or write.growth_kib):
+    def may_limit(self, kind: ResourceKind) -> bool:
+        """Return whether a quota may apply to a kind. It is cheap, and False without any quota."""
+        listers = self._listers
+        if listers is None or not kind.is_namespaced:
+            return False
+        return not listers.are_caches_synced_and_empty(_QUOTAS)
+
+    def require_room_for_exempt_object(self, kind: ResourceKind, item: Object) -> None:
+        """Raise a 403 `StatusError` if a namespace stores far more than its quotas allow."""
+        if not self.storage_allowance(namespace_of(item)).has_room_for_events:
+            reason = f"exceeded quota: {OBJECT_COUNT} or {OBJECT_BYTES} is used up"
+            raise forbidden(kind, name_of(item), reason)
+
+    async def check_dry_run_against_quotas(self, writes: Sequence[QuotaWrite]) -> None:
+        """Raise a 403 `StatusError` if writes would exceed a quota. For dry runs."""
+        writes = [write for write in writes if _can_increase_usage(write) or write.growth_kib]
+        if self._listers is None or not writes:
             return
-        if quotas := await _list_quotas_limiting_kind(self._listers, write.kind, write.item):
-            weight = await _estimate_quota_evaluation_cpu_cost(write.kind, write.item)
-            usage = await offload(weight, _requested_quota_usage, write, self._clock.now())
-            await offload(weight, _compute_quota_updates, quotas, write, usage)
+        kind, item = writes[0].kind, writes[0].item
+        if quotas := await _list_quotas_limiting_kind(self._listers, kind, item):
+            weight, usages = await self._requested_usages(writes)
+            await offload(weight, _charge_quotas, quotas, writes, usages)
 
     def commit_with_quota_usage(
-        self, store: Store, txn: Txn, write: QuotaWrite
+        self, store: Store, txn: Txn, writes: Sequence[QuotaWrite]
     ) -> Awaitable[TxnResult]:
-        """Write an object and update `status.used` of its ResourceQuotas in one transaction.
+        """Write objects and update `status.used` of their ResourceQuotas in one transaction.
 
-        Fails if a quota changed concurrently. Raises a 403 `StatusError` if one would be exceeded,
-        and a 429 if the namespace writes too much.
+        The objects have one kind and one namespace. Fails if a quota changed concurrently. Raises a
+        403 `StatusError` if one would be exceeded, and a 429 if the namespace writes too much.
         """
         listers = self._listers
-        if (
-            listers is None
-            or listers.are_caches_synced_and_empty(_QUOTAS)
-            or not write.kind.is_namespaced
-        ):
+        if listers is None or not writes or not self.may_limit(writes[0].kind):
             return store.txn(txn)
-        bytes_max = self.storage_allowance(namespace_of(write.item)).bytes_max
+        bytes_max = self.storage_allowance(namespace_of(writes[0].item)).bytes_max
         if bytes_max is not None:
-            return self._commit_within_write_rate(listers, store, txn, write, bytes_max)
-        if _can_increase_usage(write):
-            return self._update_quota_usage_and_commit(listers, store, txn, write)
+            return self._commit_within_write_rate(listers, store, txn, writes, bytes_max)
+        if any(map(_can_increase_usage, writes)):
+            return self._update_quota_usage_and_commit(listers, store, txn, writes)
         return store.txn(txn)
 
     def limit_repeated_deletion(
@@ -192,39 +202,55 @@ class QuotaEnforcer:
         return queue
 
     async def _commit_within_write_rate(
-        self, listers: ObjectLister, store: Store, txn: Txn, write: QuotaWrite, bytes_max: int
+        self,
+        listers: ObjectLister,
+        store: Store,
+        txn: Txn,
+        writes: Sequence[QuotaWrite],
+        bytes_max: int,
     ) -> TxnResult:
-        namespace = namespace_of(write.item)
+        namespace = namespace_of(writes[0].item)
         # An agent would hold back the Events of all namespaces.
-        if not write.is_always_stored and not write.is_by_node:
+        if not all(write.is_always_stored or write.is_by_node for write in writes):
             self._write_rates.check(namespace)
-        if _can_increase_usage(write) or write.growth_kib:
-            result = await self._update_quota_usage_and_commit(listers, store, txn, write)
+        if any(_can_increase_usage(write) or write.growth_kib for write in writes):
+            result = await self._update_quota_usage_and_commit(listers, store, txn, writes)
         else:
             result = await store.txn(txn)
         if result.succeeded:
-            self._write_rates.record(namespace, write.size_bytes, bytes_max)
+            size_bytes = sum(write.size_bytes for write in writes)
+            self._write_rates.record(namespace, size_bytes, bytes_max)
         return result
 
     async def _update_quota_usage_and_commit(
-        self, listers: ObjectLister, store: Store, txn: Txn, write: QuotaWrite
+        self, listers: ObjectLister, store: Store, txn: Txn, writes: Sequence[QuotaWrite]
     ) -> TxnResult:
-        kind, item = write.kind, write.item
+        kind, item = writes[0].kind, writes[0].item
         if not await _list_quotas_limiting_kind(listers, kind, item):
             return await store.txn(txn)
-        weight = await _estimate_quota_evaluation_cpu_cost(kind, item)
-        usage = await offload(weight, _requested_quota_usage, write, self._clock.now())
+        weight, usages = await self._requested_usages(writes)
         queue = self._quota_write_queue_for_namespace(listers, namespace_of(item))
 
         async def charge() -> list[QuotaUpdate]:
             cached = await _list_quotas_limiting_kind(listers, kind, item)
             latest = list(map(queue.latest_quota_version, cached))
-            return await offload(weight, _compute_quota_updates, latest, write, usage)
+            return await offload(weight, _charge_quotas, latest, writes, usages)
 
         # etcd reorders concurrent transactions, so most of a pipeline would fail.
         return await queue.commit_with_quota_updates(
             store, txn, charge, is_pipelined=not self._is_store_remote()
         )
+
+    async def _requested_usages(
+        self, writes: Sequence[QuotaWrite]
+    ) -> tuple[int, list[_RequestedQuotaUsage]]:
+        """Return the `kit.offload` weight of charging writes, and the usage of each."""
+        total_weight, usages = 0, []
+        for write in writes:
+            weight = await _estimate_quota_evaluation_cpu_cost(write.kind, write.item)
+            usages.append(await offload(weight, _requested_quota_usage, write, self._clock.now()))
+            total_weight += weight
+        return total_weight, usages
 
 
 async def _list_quotas_limiting_kind(
@@ -253,6 +279,18 @@ def _requested_quota_usage(write: QuotaWrite, now: datetime) -> _RequestedQuotaU
         return _RequestedQuotaUsage(total, total, scopes, None)
     increase = positive_resource_difference(total, quota_usage_of_object(kind, old, now))
     return _RequestedQuotaUsage(total, increase, scopes, quota_scopes_of_object(kind, old))
+
+
+def _charge_quotas(
+    quotas: list[ResourceQuota], writes: Sequence[QuotaWrite], usages: list[_RequestedQuotaUsage]
+) -> list[QuotaUpdate]:
+    """Charge one write after the other, and return the changed quotas. Raises `StatusError`."""
+    charged = {name_of(quota): quota for quota in quotas}
+    for write, usage in zip(writes, usages, strict=True):
+        for _, new in _compute_quota_updates(list(charged.values()), write, usage):
+            charged[name_of(new)] = new
+    pairs = zip(quotas, charged.values(), strict=True)
+    return [QuotaUpdate(old, new) for old, new in pairs if new is not old]
 
 
 def _compute_quota_updates(

@@ -49,14 +49,14 @@ class QuotaEnforcingRoleStore(DelegatingStore):
             probe = Txn(compares=request.compares, success=read, failure=request.failure)
             if not (result := await self._store.txn(probe)).succeeded:
                 return result
-            old = stored_object_after_conflict(result.results)
+            old = stored_object_after_conflict(result.results[0])
             if old and len(put.value) < old.value_size:
                 return await self._store.txn(request)  # No limit delays a revocation.
             stored, old_size_bytes = (item, old.value_size) if old else (None, 0)
             # The user only says that this is neither a controller nor a node.
             write = QuotaWrite(kind, item, stored, len(put.value), old_size_bytes, ANONYMOUS)
             try:
-                result = await self._quotas.commit_with_quota_usage(self._store, request, write)
+                result = await self._quotas.commit_with_quota_usage(self._store, request, [write])
             except StatusError as error:
                 if wait_s := error.details.get("retryAfterSeconds"):
                     raise Exhausted(error.message, retry_after_s=wait_s) from error

@@ -15,14 +15,15 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgspec
 
-from decube.kube.errors import StatusError, not_found
+from decube.kube.errors import StatusError, already_exists, not_found
 from decube.kube.kinds import CLUSTER_ROLES, EVENTS, HORIZONTAL_POD_AUTOSCALERS
+from decube.kube.metadata import is_terminating
 from decube.kube.pods import has_no_containers
 from decube.registry.custom.compiled_schema import get_compiled_schema
 from decube.registry.custom.schema.structural import prune_and_default_stored_object
 from decube.registry.storage import containerless_pods, versions
 from decube.registry.storage.stored_versions import require_defined_version
-from decube.registry.storage.unreadable import require_readable_object
+from decube.registry.storage.unreadable import require_readable_object, unreadable_reason
 from decube.store.types import KeyRange, KeyValue, RangeRequest
 
 if TYPE_CHECKING:
@@ -260,7 +261,22 @@ async def read_possibly_unreadable_object(
     store: Store, kind: ResourceKind, namespace: str, name: str
 ) -> KeyValue:
     """Read an object's key-value pair, even if undecodable. Raises `StatusError` if missing."""
-    result = await store.range(RangeRequest(range=KeyRange(kind.key(namespace, name))))
-    if not result.kvs:
+    if (row := await read_row(store, kind.key(namespace, name))) is None:
         raise not_found(kind, name)
-    return result.kvs[0]
+    return row
+
+
+async def read_row(store: Store, key: bytes) -> KeyValue | None:
+    """Read a key-value pair; None if the key does not exist."""
+    result = await store.range(RangeRequest(range=KeyRange(key)))
+    return result.kvs[0] if result.kvs else None
+
+
+def name_in_use_error(kind: ResourceKind, row: KeyValue) -> StatusError:
+    """Return the 409 AlreadyExists error, noting if the existing object is being deleted."""
+    error = already_exists(kind, kind.parse_key(row.key)[1])
+    if not unreadable_reason(row) and is_terminating(_DECODER.decode(row.value)):
+        return StatusError(
+            error.reason, f"object is being deleted: {error.message}", **error.details
+        )
+    return error

@@ -1,11 +1,8 @@
-"""The building blocks of the registry's store transactions.
-
-Each write is a compare-and-swap on the object's revision. The same transaction requires that the
-namespace is active, and carries reservations (`ExtraTxnOperations`) and quota usage.
-"""
+"""The parts from which `commit.py` builds a transaction, and the caches behind two of them."""
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -22,14 +19,13 @@ from decube.store.types import (
     Operation,
     RangeRequest,
     RangeResult,
-    Txn,
     has_revision,
 )
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.store.protocol import Store
-    from decube.store.types import KeyValue, LeaseId
+    from decube.store.types import KeyValue, LeaseId, OperationResult
 
 _NAMESPACES_MAX: Final = 10_000
 _EVENT_TTL_S: Final = 3600
@@ -44,44 +40,16 @@ class ExtraTxnOperations(msgspec.Struct, frozen=True):
 
     def __add__(self, other: ExtraTxnOperations) -> ExtraTxnOperations:
         """Return the operations of both."""
+        if other is NO_EXTRA_OPERATIONS:
+            return self
         return ExtraTxnOperations(self.compares + other.compares, self.writes + other.writes)
 
 
 NO_EXTRA_OPERATIONS: Final = ExtraTxnOperations()
 
 
-async def compare_and_swap(
-    store: Store,
-    row: KeyValue,
-    write: Operation,
-    extra: ExtraTxnOperations = NO_EXTRA_OPERATIONS,
-    *,
-    frees_space: bool = False,
-) -> int | KeyValue | None:
-    """Write a key if unchanged. Return the new revision, or on conflict the current key-value.
-
-    Returns None if the key was deleted concurrently. With `frees_space`, the write is allowed even
-    if the store exceeds its size quota.
-    """
-    result = await store.txn(compare_and_swap_txn(row, write, extra, frees_space=frees_space))
-    return result.revision if result.succeeded else stored_object_after_conflict(result.results)
-
-
-def compare_and_swap_txn(
-    row: KeyValue, write: Operation, extra: ExtraTxnOperations, *, frees_space: bool
-) -> Txn:
-    """Return a transaction that writes a key if it is unchanged, and otherwise reads it."""
-    return Txn(
-        compares=(has_revision(row.key, row.mod_revision), *extra.compares),
-        success=(write, *extra.writes),
-        failure=(RangeRequest(range=KeyRange(row.key)),),
-        beyond_quota=frees_space,
-    )
-
-
-def stored_object_after_conflict(results: tuple[object, ...]) -> KeyValue | None:
-    """Return the key-value pair that a failed transaction read, None if the key does not exist."""
-    (read,) = results
+def stored_object_after_conflict(read: OperationResult) -> KeyValue | None:
+    """Return the key-value pair that a transaction has read, None if the key does not exist."""
     return read.kvs[0] if isinstance(read, RangeResult) and read.kvs else None
 
 
@@ -134,6 +102,11 @@ class NamespaceLifecycle:
         self._preconditions.pop(name, None)
 
 
+def is_event_kind(kind: ResourceKind) -> bool:
+    """Return whether a kind is Event, in either of its API groups."""
+    return kind.resource == EVENTS.resource and kind.group in ("", "events.k8s.io")
+
+
 class EventTtlLeaseManager:
     """Provides the etcd leases that expire Events after an hour, one new lease per minute."""
 
@@ -142,13 +115,15 @@ class EventTtlLeaseManager:
         self._clock = clock
         self._lease = NO_LEASE
         self._granted_s = 0.0
+        self._granting = asyncio.Lock()
 
     async def get_or_grant_etcd_lease_if_event(self, kind: ResourceKind) -> LeaseId:
         """Return the etcd-style lease that expires an Event, or `NO_LEASE` for other kinds."""
-        if kind.resource != EVENTS.resource or kind.group not in ("", "events.k8s.io"):
+        if not is_event_kind(kind):
             return NO_LEASE
-        now_s = self._clock.monotonic_s()
-        if self._lease == NO_LEASE or now_s - self._granted_s >= _LEASE_REUSE_S:
-            self._lease = (await self._store.lease_grant(_EVENT_TTL_S + _LEASE_REUSE_S)).id
-            self._granted_s = now_s
-        return self._lease
+        async with self._granting:  # Concurrent commits would grant one each.
+            now_s = self._clock.monotonic_s()
+            if self._lease == NO_LEASE or now_s - self._granted_s >= _LEASE_REUSE_S:
+                self._lease = (await self._store.lease_grant(_EVENT_TTL_S + _LEASE_REUSE_S)).id
+                self._granted_s = now_s
+            return self._lease

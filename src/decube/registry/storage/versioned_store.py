@@ -20,7 +20,6 @@ from decube.registry.storage.rows import (
 )
 from decube.registry.storage.stored_versions import is_in_dropped_version
 from decube.registry.storage.unreadable import unreadable_reason
-from decube.store.types import Put, RangeResult, Txn, TxnResult
 from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
@@ -31,39 +30,53 @@ if TYPE_CHECKING:
     from decube.kube.metadata import Object
     from decube.registry.webhooks.conversion import CustomResourceConverter
     from decube.store.protocol import Store
-    from decube.store.types import KeyValue, Operation, OperationResult, RangeRequest
+    from decube.store.types import KeyValue, RangeRequest, RangeResult
 
 
 def store_with_version_conversion(
     store: Store, kind: ResourceKind, converter: CustomResourceConverter | None
 ) -> Store:
-    """Return the store for a kind, wrapped to convert versions if it has a conversion webhook."""
+    """Return the store for reads of a kind, wrapped to convert them if that needs a webhook."""
     if converter is None or not kind.has_conversion_webhook:
         return store
     return VersionConvertingStore(store, kind, converter)
 
 
-def needs_storage_version_migration(store: Store, kind: ResourceKind, row: KeyValue) -> bool:
-    """Return whether an object read through `store` was not in its CRD's storage version."""
-    if isinstance(store, VersionConvertingStore):
-        return store.needs_migration
+def needs_storage_version_migration(kind: ResourceKind, row: KeyValue) -> bool:
+    """Return whether a stored object is not in its CRD's storage version."""
     return kind.custom is not None and not is_encoded_in_api_version(
         kind_in_storage_version(kind), row.value
     )
 
 
-async def convert_written_object_for_response(store: Store, item: Object) -> Object:
-    """Convert a just stored custom resource to the request's API version. Raises `StatusError`."""
-    if not isinstance(store, VersionConvertingStore):
-        return item
-    return await store.convert_last_written_object(item["metadata"]["resourceVersion"])
+async def convert_to_storage_version(
+    kind: ResourceKind, item: Object, converter: CustomResourceConverter
+) -> tuple[ResourceKind, Object]:
+    """Return a custom resource in its storage version, and that kind. Raises `StatusError`."""
+    storage_kind = kind_in_storage_version(kind)
+    unconverted = msgspec.json.decode(encode_for_storage(kind, item))
+    (converted,) = await converter.convert(kind, [unconverted], storage_kind.api_version)
+    return storage_kind, converted
 
 
-async def convert_dry_run_object_for_response(store: Store, item: Object) -> Object:
-    """Convert a dry run's object to the storage version and back. Raises `StatusError`."""
-    if not isinstance(store, VersionConvertingStore):
-        return item
-    return await store.round_trip_storage_version(item)
+async def convert_written_object_for_response(
+    kind: ResourceKind, item: Object, value: bytes, converter: CustomResourceConverter
+) -> Object:
+    """Convert `value`, the stored form of `item`, back to its API version. Raises `StatusError`."""
+    (converted,) = await converter.convert(kind, [msgspec.json.decode(value)], kind.api_version)
+    if version := item["metadata"].get("resourceVersion"):
+        converted["metadata"]["resourceVersion"] = version
+    return converted
+
+
+async def row_in_request_version(
+    kind: ResourceKind, row: KeyValue, converter: CustomResourceConverter | None
+) -> KeyValue:
+    """Return a stored object in the API version of `kind`; see `convert_to_request_version`."""
+    if converter is None or not kind.has_conversion_webhook:
+        return row
+    (converted,) = await convert_to_request_version(kind, [row], converter)
+    return converted
 
 
 async def convert_to_request_version(
@@ -105,7 +118,7 @@ def _decode_with_defaults(custom: CustomResourceVersion, rows: list[KeyValue]) -
 
 
 class VersionConvertingStore(DelegatingStore):
-    """A store wrapper that converts one custom kind between its requested and storage versions."""
+    """A store wrapper whose ranges show one custom kind in its requested version."""
 
     def __init__(
         self, store: Store, kind: ResourceKind, converter: CustomResourceConverter
@@ -114,62 +127,11 @@ class VersionConvertingStore(DelegatingStore):
         self._kind = kind
         self._key_prefix = kind.key_prefix.encode()
         self._converter = converter
-        self._written: Object | None = None
-        self.needs_migration = False
-        """Whether a row was read that is not in the storage version."""
 
     async def range(self, request: RangeRequest) -> RangeResult:
         """Read a range of keys, converting the custom resources to the requested version."""
-        return await self._to_request_version(await self._store.range(request))
-
-    async def txn(self, request: Txn) -> TxnResult:
-        """Run a store transaction, writing the storage version and reading the requested one."""
-        success = tuple(
-            [await self._to_storage_version(operation) for operation in request.success]
-        )
-        result = await self._store.txn(msgspec.structs.replace(request, success=success))
-        results: list[OperationResult] = [
-            await self._to_request_version(response)
-            if isinstance(response, RangeResult)
-            else response
-            for response in result.results
-        ]
-        return msgspec.structs.replace(result, results=tuple(results))
-
-    async def _to_storage_version(self, operation: Operation) -> Operation:
-        if not isinstance(operation, Put) or not operation.key.startswith(self._key_prefix):
-            return operation
-        kind = kind_in_storage_version(self._kind)
-        item = msgspec.json.decode(operation.value)
-        (item,) = await self._converter.convert(self._kind, [item], kind.api_version)
-        self._written = item
-        return msgspec.structs.replace(operation, value=encode_for_storage(kind, item))
-
-    async def convert_last_written_object(self, revision: str) -> Object:
-        """Convert the last written object from the storage version to the request's API version.
-
-        Raises `StatusError` if the conversion fails.
-        """
-        version = self._kind.api_version
-        (item,) = await self._converter.convert(self._kind, [self._written or {}], version)
-        item["metadata"]["resourceVersion"] = revision
-        return item
-
-    async def round_trip_storage_version(self, item: Object) -> Object:
-        """Convert an object to the storage version and back, like `DryRunnableStorage.copyInto`."""
-        for kind in (kind_in_storage_version(self._kind), self._kind):
-            (item,) = await self._converter.convert(self._kind, [item], kind.api_version)
-        return item
-
-    async def _to_request_version(self, result: RangeResult) -> RangeResult:
-        rows_of_kind = [
-            row for row in result.kvs if row.key.startswith(self._key_prefix) and row.value
-        ]
-        storage_kind = kind_in_storage_version(self._kind)
-        self.needs_migration = self.needs_migration or not all(
-            is_encoded_in_api_version(storage_kind, row.value) for row in rows_of_kind
-        )
-        if len(rows_of_kind) < len(result.kvs):
+        result = await self._store.range(request)
+        if not all(row.key.startswith(self._key_prefix) and row.value for row in result.kvs):
             return result
         rows = await convert_to_request_version(self._kind, result.kvs, self._converter)
         return msgspec.structs.replace(result, kvs=tuple(rows))

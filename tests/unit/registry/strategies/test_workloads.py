@@ -194,7 +194,8 @@ async def test_a_schedule_of_an_earlier_release_leaves_its_cron_job_writable(
 ) -> None:
     kind, valid = built_in_kind("batch/v1", "CronJob"), await create(registry, "CronJob", CRON)
     spec = {**valid["spec"], "schedule": "0 0 L * *"}
-    await registry.create_many(kind, [{"metadata": {"name": "b", "namespace": "a"}, "spec": spec}])
+    stored = {"metadata": {"name": "b", "namespace": "a"}, "spec": spec}
+    await registry.create(kind, stored, WriteOptions(is_validated=True))
     suspended = {"spec": {**spec, "suspend": True}}
     updated = await registry.update(kind, ("a", "b"), lambda old: old | suspended, WriteOptions())
     assert updated["spec"]["suspend"]

@@ -148,7 +148,9 @@ async def test_a_policy_that_an_earlier_release_stored_is_still_enforced() -> No
         "spec": {"policyName": "size", "validationActions": ["Deny"]},
     }
     async with registry_with_admission() as registry:
-        await registry.create_many(VALIDATING_ADMISSION_POLICIES, [policy])
+        await registry.create(
+            VALIDATING_ADMISSION_POLICIES, policy, WriteOptions(is_validated=True)
+        )
         await registry.create(VALIDATING_ADMISSION_POLICY_BINDINGS, binding, WriteOptions())
         await create(registry, "allowed", key="a")
         with pytest.raises(StatusError, match="failed expression"):
