@@ -16,7 +16,6 @@ from permission_tables import permissions_page
 from role_tables import roles_page
 
 from decube.cli.command_list import app
-from decube.cli.parsing.cyclopts_app import to_cyclopts
 from decube.cli.terminal.errors import INTERRUPTED, PIPE_CLOSED, RUN_MEANINGS
 from decube.config import describe
 from decube.kit.errors import ERROR_MAPPINGS
@@ -123,9 +122,8 @@ def _without_table_of_contents(page: str) -> str:
 
 def command_line() -> str:
     """Return the page of commands."""
-    parser = to_cyclopts(app)
-    _inherit_parameter(parser)
-    page = _with_shared_connection_options(parser.generate_docs(usage_name="decube"))
+    _inherit_parameter(app)
+    page = _with_shared_connection_options(app.generate_docs(usage_name="decube"))
     title, _, rest = _without_table_of_contents(page).partition("\n")
     return f"{title}\n\n{NOTICE}{CLI_HEAD}{rest}"
 

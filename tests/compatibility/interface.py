@@ -18,7 +18,6 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.support.orchestrator.server import Orchestrator
 
 from decube.cli.command_list import app
-from decube.cli.parsing.cyclopts_app import to_cyclopts
 from decube.config.keys import keys
 from decube.kit.errors import ERROR_MAPPINGS
 from decube.pb.decube import decube_pb2, jobs_pb2
@@ -42,7 +41,7 @@ def commands() -> dict[str, list[str]]:
         for name in children:
             add(command[name], f"{path} {name}".strip())
 
-    add(to_cyclopts(app), "")
+    add(app, "")
     return found
 
 

@@ -14,14 +14,12 @@ from tests.support.manual.pages import GUIDES, ROOT, Block, read_blocks, read_pr
 from decube.cli.command_list import app
 from decube.cli.commands import move_options_after_subcommand, reject_unknown_command
 from decube.cli.main import expand_aliases
-from decube.cli.parsing.cyclopts_app import to_cyclopts
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-PARSER = to_cyclopts(app)
 PAGES = sorted({*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")} - {ROOT / "CHANGELOG.md"})
 SUBSTITUTION = re.compile(r"[$<]\(([^()]*)\)")
 PLACEHOLDER = re.compile(r"\.\.\.|\$|\b[A-Z]+\b")
@@ -84,7 +82,7 @@ def find_mistake(arguments: list[str], *, is_complete: bool) -> str:
     try:
         typed = move_options_after_subcommand(expand_aliases([*filter("...".__ne__, arguments)]))
         reject_unknown_command(typed)
-        PARSER.parse_args(typed, exit_on_error=False, print_error=False)
+        app.parse_args(typed, exit_on_error=False, print_error=False)
     except MissingArgumentError as error:
         return str(error) if is_complete and "..." not in arguments else ""
     except (CoercionError, ValidationError) as error:

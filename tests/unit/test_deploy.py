@@ -17,7 +17,6 @@ from tests.support.processes.systemd_unit import unit_settings
 from tests.support.tools import require
 
 from decube.cli.command_list import app
-from decube.cli.parsing.cyclopts_app import to_cyclopts
 from decube.config.load import load
 from decube.etcd_clusters.configuration.file import read_cluster_file
 from decube.etcd_clusters.configuration.translation import keys_without_effect
@@ -71,7 +70,7 @@ def check_environment(environment: dict[str, str]) -> None:
 
 def check_command(arguments: list[str]) -> None:
     """Parse a command line of `decube`, which must be valid."""
-    to_cyclopts(app, arguments).parse_args(arguments, exit_on_error=False, print_error=False)
+    app.parse_args(arguments, exit_on_error=False, print_error=False)
 
 
 def test_the_unit_has_a_valid_command_and_settings() -> None:

@@ -4,7 +4,9 @@ import os
 import re
 from typing import Final
 
-from decube.cli.parsing.declarations import Parameter
+from cyclopts import Parameter
+
+from decube.cli.parsing.values import parsed_by
 from decube.kit.durations import parse_duration
 from decube.kit.errors import Invalid
 from decube.model.lease_ttl import TTL_S_MAX, TTL_S_MIN
@@ -24,11 +26,11 @@ def to_printable_line(content: bytes) -> str:
     return text if text.isprintable() else repr(text)[1:-1]
 
 
-BYTES = Parameter(converter=os.fsencode)
+BYTES = parsed_by(os.fsencode)
 """Passes an argument on as raw bytes."""
 
 
-def _validate_count(value: object) -> None:
+def _validate_count(_hint: object, value: object) -> None:
     if isinstance(value, int) and value < 0:
         raise ValueError("it must not be negative")
     if isinstance(value, int) and value > _INT64_MAX:

@@ -2,7 +2,11 @@
 
 from typing import Final
 
-from decube.cli.parsing.declarations import App
+from cyclopts import App, Parameter
+
+from decube.cli.empty_arguments import apply_defaults_of_empty_arguments
+from decube.cli.parsing.groups import add_groups
+from decube.cli.parsing.values import format_default, prepare_conversion, validate_utf8
 
 _COMMANDS: Final = {
     "Get started": {
@@ -162,10 +166,9 @@ _COMMANDS: Final = {
 Each has its module, the name of its `App` there unless that is `app`, and the first paragraph of
 its help. A test compares these summaries with the commands.
 """
+SUMMARIES: Final = {name: entry[1] for group in _COMMANDS.values() for name, entry in group.items()}
 
-app = App(
-    name="decube",
-    help="""A small cluster for containers and automation, in one program.
+_HELP: Final = """A small cluster for containers and automation, in one program.
 
 DeCube runs applications from Kubernetes manifests, and jobs on demand or on a
 schedule. kubectl, Helm and etcd's clients work with it.
@@ -179,6 +182,33 @@ For example:
     decube status                    check all parts of the server
 
 `decube COMMAND --help` explains a command, with examples.
-""",
-)
-app.add_groups("decube.cli", _COMMANDS)
+"""
+
+
+def create_app(*, summaries_only: bool = False) -> App:
+    """Return the command `decube`.
+
+    With `summaries_only`, help and errors can list its commands without importing all of them.
+    """
+    root = App(
+        name="decube",
+        help=_HELP,
+        default_parameter=Parameter(show_default=format_default, validator=validate_utf8),
+        config=(apply_defaults_of_empty_arguments, prepare_conversion),
+        help_format="plaintext",
+        version_flags=[],
+    )
+    for flag in root.help_flags:
+        root[flag].show = False  # it would be alone in a group "Commands"
+    groups = {
+        title: {
+            name: App(help=summary, version_flags=[]) if summaries_only else target
+            for name, (target, summary) in commands.items()
+        }
+        for title, commands in _COMMANDS.items()
+    }
+    add_groups(root, "decube.cli", groups)
+    return root
+
+
+app = create_app()

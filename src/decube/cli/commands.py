@@ -1,14 +1,13 @@
 """Finds the command of a command line, and runs it or prints its help."""
 
-import os
 from collections.abc import Sequence
-from itertools import takewhile
 from typing import Final
 
-from decube.cli.command_list import app
-from decube.cli.parsing.binding import bind_arguments
-from decube.cli.parsing.declarations import HELP_FLAGS
-from decube.cli.parsing.signature import read_arguments
+from cyclopts import App, CycloptsError
+
+from decube.cli.command_list import app, create_app
+from decube.cli.parsing.child_process import Service
+from decube.cli.parsing.groups import split_command, subcommands
 from decube.kit.errors import DecubeError, Invalid
 
 LEADING_OPTIONS: Final = (
@@ -41,50 +40,60 @@ def run_command(arguments: Sequence[str]) -> int:
     return result if isinstance(result, int) else 0
 
 
+def parse_service(arguments: Sequence[str]) -> Service | None:
+    """Return the service that a command line starts; run no other command. Raises parse errors."""
+    arguments = move_options_after_subcommand(arguments)
+    function, bound, _ = app.parse_args(arguments, exit_on_error=False, print_error=False)
+    is_service = function.__annotations__.get("return") is Service
+    return function(*bound.args, **bound.kwargs) if is_service else None
+
+
 def _parse_and_run(arguments: Sequence[str]) -> object:
-    command, rest = app.split(arguments)
-    if command.default_command is None or set(HELP_FLAGS) & set(takewhile("--".__ne__, rest)):
-        if (text := _help_for(arguments)) is not None:
-            print(text)
-            return 0
-    else:
-        for argument in read_arguments(command.default_command):
-            if os.environ.get(name := argument.settings.get("env_var", "")) == "":
-                del os.environ[name]  # scripts write an empty variable for one that is not set
-        if (call := bind_arguments(command.default_command, rest)) is not None:
-            return call()
-    from decube.cli.usage_errors import run_with_cyclopts
+    words = [word for word in arguments if word not in app.help_flags]
+    root = app if words and words[0] in app else create_app(summaries_only=True)
+    try:
+        function, bound, _ = root.parse_args(arguments, exit_on_error=False, print_error=False)
+    except CycloptsError as error:
+        from decube.cli.usage_errors import report_usage_error
 
-    return run_with_cyclopts(arguments)
+        return report_usage_error(error)
+    if function == root.help_print:
+        return _print_help(root, words)
+    if list(arguments[:1]) == ["run"] and any(word.startswith("-") for word in bound.args[1:2]):
+        from decube.cli.orchestrator.container_options import check_first_container_argument
+
+        check_first_container_argument(app["run"], arguments, bound)
+    result = function(*bound.args, **bound.kwargs)
+    return result.run() if isinstance(result, Service) else result
 
 
-def _help_for(arguments: Sequence[str]) -> str | None:
-    """Return the help of the named command, or None for a mistake or an unusual terminal."""
-    from decube.cli.parsing.help import format_help
-    from decube.cli.parsing.help_layout import detect_screen
-
-    words = [word for word in arguments if word not in HELP_FLAGS]
-    command, rest = app.split(words)
-    if (rest and command.default_command is None) or (screen := detect_screen()) is None:
-        return None
-    return format_help(command, [app.name, *words[: len(words) - len(rest)]], screen)
+def _print_help(root: App, words: Sequence[str]) -> int:
+    command, _ = split_command(root, words)
+    for name in subcommands(command):
+        command[name]  # cyclopts lists a command without its summary until it is imported
+    # rich itself would end the process with exit code 1 if the reader has closed the pipe.
+    console = root.console
+    with console.capture() as captured:
+        root.help_print(words, console=console)
+    print(captured.get(), end="")
+    return 0
 
 
 def reject_unknown_command(arguments: Sequence[str]) -> None:
     """Raise `Invalid` with the nearest command, if a word stands where a command must be."""
-    group, rest = app.split(arguments)
-    if not rest or rest[0].startswith("-") or not group.subcommands:
+    group, rest = split_command(app, arguments)
+    if not rest or rest[0].startswith("-") or not subcommands(group):
         return
-    if any(flag in rest for flag in HELP_FLAGS):
+    if any(flag in rest for flag in app.help_flags):
         return
     if group.default_command is not None and any(
-        argument.is_positional for argument in read_arguments(group.default_command)
+        argument.index is not None for argument in group.assemble_argument_collection()
     ):
         return
     from decube.cli.suggestions import suggest_command
 
     words = arguments[: -len(rest)]
-    suggestion = suggest_command(words, rest[0], list(group))
+    suggestion = suggest_command(words, rest[0], subcommands(group))
     listing = f"`{' '.join(['decube', *words])} --help` lists the commands"
     raise Invalid(f'unknown command "{rest[0]}"', hint=suggestion or listing)
 
@@ -96,10 +105,10 @@ def move_options_after_subcommand(arguments: Sequence[str]) -> list[str]:
     rest = list(arguments)
     group = app
     while rest:
-        if rest[0] in group:
+        if rest[0] in subcommands(group):
             command.append(rest.pop(0))
             group = group[command[-1]]
-        elif rest[0].partition("=")[0] in LEADING_OPTIONS and group.subcommands:
+        elif rest[0].partition("=")[0] in LEADING_OPTIONS and subcommands(group):
             option = rest.pop(0)
             options.append(option)
             if "=" not in option:
@@ -112,6 +121,6 @@ def move_options_after_subcommand(arguments: Sequence[str]) -> list[str]:
         raise Invalid(
             f"a command is missing after {options[0]}", hint="`decube --help` lists the commands"
         )
-    if rest and not rest[0].startswith("-") and group.subcommands:
+    if rest and not rest[0].startswith("-") and subcommands(group):
         command.append(rest.pop(0))  # an unknown command, which the error must name
     return [*command, *options, *rest] if command else [*rest, *options]

@@ -6,12 +6,13 @@ Without candidates they complete files.
 
 from typing import Annotated, Final, Literal
 
-from decube.cli.parsing.declarations import App, Parameter
+from cyclopts import App, Parameter
+
 from decube.kit.errors import Invalid
 
 Shell = Literal["bash", "zsh", "fish"]
 
-app = App(name="completion", help="Print or install shell completion.")
+app = App(name="completion", help="Print or install shell completion.", version_flags=[])
 
 _BASH: Final = r"""# Completion of decube for bash
 _decube() {
@@ -94,11 +95,9 @@ def install(
         decube completion install
         decube completion install zsh --no-startup
     """
-    import cyclopts
-
     detected = _detect_shell(shell)
     # cyclopts knows the directories and start-up files of the shells.
-    path = cyclopts.App(name="decube").install_completion(shell=detected, add_to_startup=startup)
+    path = App(name="decube").install_completion(shell=detected, add_to_startup=startup)
     path.write_text(completion_script(detected), encoding="utf-8")
     print(f"{path} written: open a new shell to use it")
 

@@ -13,7 +13,7 @@ from os import environ
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.cli.command_list import app
+from decube.cli.command_list import SUMMARIES, app
 from decube.cli.orchestrator import OBJECT_COMMANDS, POD_COMMANDS
 from decube.cli.parsing.completion import declared_candidates
 from decube.cli.server_selection import open_client
@@ -139,7 +139,7 @@ def print_candidates(arguments: Sequence[str]) -> int:
     form, *rest = arguments or ("words",)
     words, quote = split_bash_line(rest[0]) if form == "bash" and rest else (list(rest), "")
     try:
-        candidates = declared_candidates(app, words) or completion_candidates(words)
+        candidates = declared_candidates(app, SUMMARIES, words) or completion_candidates(words)
         for candidate, description in candidates:
             if form == "bash":
                 print(quote_for_bash(candidate, words[-1], quote))

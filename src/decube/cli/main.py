@@ -7,12 +7,16 @@ import gc
 import os
 import sys
 from collections.abc import Sequence
-from typing import Final, NoReturn
+from itertools import takewhile
+from typing import TYPE_CHECKING, Final, NoReturn
 
 from decube.cli.terminal.errors import INTERRUPTED, PIPE_CLOSED, report_error
 from decube.kit.errors import NO_SPACE_ERRNOS, DecubeError, Exhausted
 from decube.kit.imports import block_import
 from decube.kit.text import escape_unencodable_output
+
+if TYPE_CHECKING:
+    from decube.cli.parsing.child_process import Service
 
 _OUTPUT_FULL: Final = (*NO_SPACE_ERRNOS, errno.EIO)
 _GC_THRESHOLD: Final = 50_000
@@ -134,7 +138,17 @@ def _dispatch_command(arguments: Sequence[str]) -> int:  # noqa: PLR0911 - one f
 
         refresh_completion_scripts()
         return print_candidates(arguments[1:])
+    return _parse_and_run(arguments)
+
+
+def _parse_and_run(arguments: Sequence[str]) -> int:
     gc.set_threshold(_GC_THRESHOLD)
+    may_be_service = list(takewhile(str.isalpha, arguments)) in (["agent"], ["executor", "start"])
+    if may_be_service and "cyclopts" not in sys.modules:
+        from decube.cli.parsing.child_process import parse_in_child_process
+
+        if (service := parse_in_child_process(lambda: _parse_service(arguments))) is not None:
+            return service.run()
     _refresh_completion_scripts(arguments)
     from decube.cli.commands import run_command
 
@@ -151,6 +165,12 @@ def _refresh_completion_scripts(arguments: Sequence[str]) -> None:
 
     for file in refresh_completion_scripts():
         report(f"replaced the outdated completion script {file}: new shells use it")
+
+
+def _parse_service(arguments: Sequence[str]) -> "Service | None":
+    from decube.cli.commands import parse_service
+
+    return parse_service(arguments)
 
 
 def _import_msgspec() -> None:

@@ -4,7 +4,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Literal
 
-from decube.cli.parsing.declarations import Parameter
+from cyclopts import Parameter
+
+from decube.cli.parsing.values import parsed_by
 from decube.cli.terminal.output import OutputFormat
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.tls import ClientTls
@@ -27,10 +29,8 @@ Output = Annotated[OutputFormat, OUTPUT]
 ObjectOutput = Annotated[Literal["table", "json", "yaml"], OUTPUT]
 Timeout = Annotated[
     Duration,
-    Parameter(
-        converter=parse_timeout_option,
-        help="The timeout of one request.",
-    ),
+    parsed_by(parse_timeout_option),
+    Parameter(help="The timeout of one request."),
 ]
 Address = Annotated[
     str,

@@ -1,6 +1,4 @@
-"""Runs the command lines that are not well-formed through cyclopts, and reports its errors."""
-
-from collections.abc import Sequence
+"""Words the errors of cyclopts like those of the commands, with the next step."""
 
 from cyclopts import (
     CoercionError,
@@ -11,27 +9,14 @@ from cyclopts import (
     ValidationError,
 )
 
-from decube.cli.command_list import app
-from decube.cli.empty_arguments import apply_defaults_of_empty_arguments
 from decube.cli.other_meanings import join_hints, pointer_for_command
-from decube.cli.parsing.cyclopts_app import to_cyclopts
 from decube.cli.terminal.errors import BAD_USAGE, report
 
 
-def run_with_cyclopts(arguments: Sequence[str]) -> object:
-    """Return the result of the command, or the exit code of a usage error. Raises `DecubeError`."""
-    parser = to_cyclopts(app, arguments)
-    parser.config = apply_defaults_of_empty_arguments
-    try:
-        function, bound, _ = parser.parse_args(arguments, exit_on_error=False, print_error=False)
-    except CycloptsError as error:
-        report(_format_usage_error(error), _hint_for_usage_error(error))
-        return BAD_USAGE
-    if list(arguments[:1]) == ["run"] and function is parser["run"].default_command:
-        from decube.cli.orchestrator.container_options import check_first_container_argument
-
-        check_first_container_argument(parser["run"], arguments, bound)
-    return function(*bound.args, **bound.kwargs)
+def report_usage_error(error: CycloptsError) -> int:
+    """Report a mistake in the command line, and return the exit code."""
+    report(_format_usage_error(error), _hint_for_usage_error(error))
+    return BAD_USAGE
 
 
 def _hint_for_usage_error(error: CycloptsError) -> str:

@@ -14,7 +14,6 @@ from tests.support.api import ANY_PORT, NODE, rest_api
 from tests.support.tools import require
 
 from decube.cli.command_list import app
-from decube.cli.parsing.cyclopts_app import to_cyclopts
 from decube.daemon.api.page import COMMANDS
 from decube.serving.rest.dependencies import RestOptions
 from decube.serving.rest.openapi.docs_page import ASSETS, STATIC
@@ -189,7 +188,7 @@ async def test_the_index_page_has_the_servers_name_and_links(api: RestApi) -> No
 def test_the_commands_on_the_index_page_exist() -> None:
     for command, _ in COMMANDS:
         arguments = shlex.split(command)
-        function, bound, _ = to_cyclopts(app, arguments).parse_args(arguments, exit_on_error=False)
+        function, bound, _ = app.parse_args(arguments, exit_on_error=False)
         assert function is not None, command
         assert bound.arguments is not None
 

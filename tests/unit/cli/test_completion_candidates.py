@@ -16,7 +16,6 @@ from decube.cli.completion_candidates import (
     quote_for_bash,
     split_bash_line,
 )
-from decube.cli.parsing.cyclopts_app import to_cyclopts
 
 if TYPE_CHECKING:
     from cyclopts import App
@@ -40,7 +39,7 @@ def test_flags_are_those_of_the_completed_commands() -> None:
 
     found = set()
     for names in COMMANDS:
-        for argument in reduce(of, names, to_cyclopts(app, names)).assemble_argument_collection():
+        for argument in reduce(of, names, app).assemble_argument_collection():
             if argument.token_count()[0] == 0:
                 found |= {name for name in argument.names if name.startswith("-")}
     assert {name for name in found if not name.startswith("--no-")} <= FLAGS

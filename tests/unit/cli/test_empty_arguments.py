@@ -9,16 +9,13 @@ from typing import Any
 import pytest
 
 from decube.cli.command_list import app
-from decube.cli.empty_arguments import _BY_COMMAND, apply_defaults_of_empty_arguments
-from decube.cli.parsing.cyclopts_app import to_cyclopts
+from decube.cli.empty_arguments import _BY_COMMAND
 
 
 def parsed(line: str) -> dict[str, Any]:
     """Return the values that the command gets, with the fields of its sets of options."""
     words = shlex.split(line)
-    parser = to_cyclopts(app, words)
-    parser.config = apply_defaults_of_empty_arguments
-    _, bound, _ = parser.parse_args(words, exit_on_error=False)
+    _, bound, _ = app.parse_args(words, exit_on_error=False)
     bound.apply_defaults()
     values = dict(bound.arguments)
     for name, value in bound.arguments.items():
@@ -92,6 +89,6 @@ def test_an_empty_data_directory_is_the_current_one_if_that_has_the_data(
 def test_the_listed_arguments_exist_and_have_a_default() -> None:
     for command, names in _BY_COMMAND.items():
         words = command.split()
-        *_, found = to_cyclopts(app, words).parse_commands(words)[1]
+        *_, found = app.parse_commands(words)[1]
         arguments = found.assemble_argument_collection()
         assert set(names) <= {argument.name for argument in arguments if not argument.required}

@@ -8,13 +8,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from decube.cli.command_list import app
+from decube.cli.command_list import SUMMARIES, app
 from decube.cli.commands import run_command
+from decube.cli.parsing.groups import subcommands
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from decube.cli.parsing.declarations import App
+    from cyclopts import App
 
 # They run a process, or print a text in a format of its own.
 WITHOUT_OUTPUT = {
@@ -41,7 +42,7 @@ WITHOUT_OUTPUT = {
 
 
 def commands(group: App, path: str = "") -> Iterator[tuple[str, Callable[..., object]]]:
-    names = list(group)
+    names = subcommands(group)
     for name in names:
         yield from commands(group[name], f"{path} {name}".strip())
     if not names:
@@ -59,8 +60,19 @@ def test_the_help_of_each_command_has_an_example(path: str) -> None:
 
 
 def test_the_list_of_commands_has_their_names_and_summaries() -> None:
-    listed = {name: entry.summary for name, entry in app.subcommands.items()}
-    assert listed == {app[name].name: app[name].summary for name in app}
+    paragraphs = {name: app[name].help.partition("\n\n")[0] for name in subcommands(app)}
+    assert {name: " ".join(text.split()) for name, text in paragraphs.items()} == SUMMARIES
+
+
+def test_no_command_has_the_version_flag_of_cyclopts() -> None:
+    """It would take `--version` from the program in `decube leases run --name a tool --version`."""
+
+    def check(group: App) -> None:
+        assert not group.version_flags, f"{group.name} needs version_flags=[]"
+        for name in subcommands(group):
+            check(group[name])
+
+    check(app)
 
 
 def test_help_lists_commands_by_task(capsys: pytest.CaptureFixture[str]) -> None:
@@ -68,7 +80,7 @@ def test_help_lists_commands_by_task(capsys: pytest.CaptureFixture[str]) -> None
     shown = capsys.readouterr().out
     groups = re.findall("╭─ (.*?) ─", shown)
     assert (groups[0], groups[-1]) == ("Get started", "Migration and compatibility")
-    assert re.findall(r"^│ ([a-z]\S*)", shown, re.MULTILINE) == list(app)
+    assert re.findall(r"^│ ([a-z]\S*)", shown, re.MULTILINE) == subcommands(app)
 
 
 @pytest.mark.parametrize("path", sorted(set(COMMANDS) - WITHOUT_OUTPUT))

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from tests.support.parts import PACKAGES_OF_PARTS
 
-from decube.cli.command_list import app
+from decube.cli.command_list import SUMMARIES
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -20,37 +20,30 @@ PARTS = [
     f"decube.{path.replace('/', '.')}" for paths in PACKAGES_OF_PARTS.values() for path in paths
 ]
 SERVER = ("decube.daemon", "decube.serving", *PARTS, "decube.objects", "decube._native")
-NEVER = (*SERVER, "cyclopts", "rich", "litestar", "uvloop", "structlog", "httpx2")
+NEVER = (*SERVER, "litestar", "uvloop", "structlog", "httpx2")
 LARGE = ("grpc", "google.protobuf", "cryptography", "yaml", "http.client")
-NOT_FOR_HTTP = (*NEVER, *LARGE, "decube.config")
+NOT_FOR_HTTP = (*NEVER, "rich", *LARGE, "decube.config")
 NOT_FOR_REST = (*NOT_FOR_HTTP, "asyncio", "msgspec", "logging")
 NOWHERE = "--address 127.0.0.1:1"
 STAGES = [
-    ((*NOT_FOR_REST, "ssl", "decube.cli.options"), ["", "--help"]),
     (
         (*NOT_FOR_REST, "ssl"),
         [
-            *("version", "up --help", "jobs --help", f"health {NOWHERE}"),
-            *(f"status {NOWHERE}", "get --help"),
+            *("version", f"health {NOWHERE}", f"status {NOWHERE}"),
             *(f"pods get a {NOWHERE}", f"jobs list {NOWHERE}"),
             *(f"jobs run a {NOWHERE}", f"leases list {NOWHERE}"),
             f"__complete words {NOWHERE} jobs describe a",
         ],
     ),
-    (NOT_FOR_REST, ["access --help"]),
+    (NOT_FOR_REST, [f"access status {NOWHERE}"]),
     (
         NOT_FOR_HTTP,
-        [
-            f"get pods {NOWHERE}",
-            f"logs a {NOWHERE}",
-            "kv get --help",
-            f"leases run --name a {NOWHERE} -- true",
-        ],
+        [f"get pods {NOWHERE}", f"logs a {NOWHERE}", f"leases run --name a {NOWHERE} -- true"],
     ),
     (
         (*NEVER, "prometheus_client"),
         [
-            *(f"{name} --help" for name in app),
+            *(f"{name} --help" for name in SUMMARIES),
             *(f"apply -f /dev/null {NOWHERE}", f"snapshots restore a --yes {NOWHERE}"),
             *("config check", "certs issue --name a", f"pods watch {NOWHERE}"),
         ],
@@ -99,9 +92,16 @@ def test_commands_import_only_what_they_need(tmp_path: Path) -> None:
     check(STAGES, tmp_path)
 
 
+def test_a_command_imports_no_other_and_the_list_imports_none(tmp_path: Path) -> None:
+    others = ("decube.cli.orchestrator.apply", "decube.cli.jobs.commands", "decube.cli.server.up")
+    listing = ((*others, "decube.cli.options"), ["", "--help", "stauts", "--bogus"])
+    commands = (others, [f"get pods {NOWHERE}", "get --help", "get --bogus", "__complete words ''"])
+    check([listing, commands, (["decube.cli.jobs.triggers"], [f"jobs list {NOWHERE}"])], tmp_path)
+
+
 def test_commands_on_manifests_import_only_what_they_need(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}")
-    unused = ("decube.cli.parsing.help", "decube.kit.documents.json_reader", "hashlib")
+    unused = ("rich", "decube.kit.documents.json_reader", "hashlib")
     forbidden = (*NEVER, *unused, "decube.cli.jobs.client", "decube.cli.resources")
     lines = [f"{command} -f a.yaml {NOWHERE}" for command in ("apply", "delete", "diff")]
     check([(forbidden, lines)], tmp_path)

@@ -10,7 +10,6 @@ from tests.support.processes.systemd_unit import unit_settings
 from tests.support.tools import ROOT
 
 from decube.cli.command_list import app
-from decube.cli.parsing.cyclopts_app import to_cyclopts
 from decube.installation import units
 from decube.installation.layout import Installation, Layout
 
@@ -33,7 +32,7 @@ def test_a_unit_runs_a_valid_command_of_the_current_release(role: str, tmp_path:
     text = getattr(units, f"render_{role}_unit")(Layout(), INSTALLATION)
     program, *arguments = shlex.split(parse(text, tmp_path)["ExecStart"][0])
     assert program == "/opt/decube/current/bin/decube"
-    to_cyclopts(app, arguments).parse_args(arguments, exit_on_error=False, print_error=False)
+    app.parse_args(arguments, exit_on_error=False, print_error=False)
     assert units.is_written_by_decube(tmp_path / "unit")
 
 

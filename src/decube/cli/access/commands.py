@@ -1,9 +1,10 @@
 """The commands of `decube access`."""
 
-from decube.cli.access import control, permissions, policies, tokens
-from decube.cli.parsing.declarations import App
+from cyclopts import App
 
-app = App(name="access", help="Control who may do what on a server.")
+from decube.cli.access import control, permissions, policies, tokens
+
+app = App(name="access", help="Control who may do what on a server.", version_flags=[])
 
 app.command(control.init)
 app.command(control.status)

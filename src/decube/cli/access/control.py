@@ -5,9 +5,10 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Annotated, Any, Final
 
+from cyclopts import Parameter
+
 from decube.cli.access.policies import Kind, list_rbac_objects
 from decube.cli.options import TIMEOUT_DEFAULT, ConfigFile, Output, Server
-from decube.cli.parsing.declarations import Parameter
 from decube.cli.resources import read_all_pages
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.errors import report

@@ -8,9 +8,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Any
 
+from cyclopts import App, Parameter
+
 from decube.cli.access.lookups import warn_about_kubeconfig
 from decube.cli.options import CaFingerprint, Output, Server
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.server_selection import warn_about_unencrypted_token
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.inputs import InputFile, prompt_hidden
@@ -25,9 +26,9 @@ from decube.kit.crypto.trust import client_context
 from decube.kit.errors import DecubeError, Invalid, Unauthenticated
 
 Web = Annotated[bool, Parameter(negative=(), help="Print a code for the web page.")]
-login_app = App(name="login")
-logout_app = App(name="logout")
-whoami_app = App(name="whoami")
+login_app = App(name="login", version_flags=[])
+logout_app = App(name="logout", version_flags=[])
+whoami_app = App(name="whoami", version_flags=[])
 _GUARDED = "you are anonymous: the Kubernetes API, jobs, tokens and snapshots need `decube login`"
 
 

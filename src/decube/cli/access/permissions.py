@@ -3,10 +3,12 @@
 from typing import Annotated, Any, Final
 from urllib.parse import quote
 
+from cyclopts import Parameter
+
 from decube.cli.access.actions import access_review_query
 from decube.cli.access.lookups import is_namespace_missing, warn_about_kubeconfig
 from decube.cli.options import Output, Server
-from decube.cli.parsing.declarations import Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.terminal.errors import exit_code_for_error, report
 from decube.cli.terminal.output import OutputFormat, print_line, print_list, print_object
 from decube.cli.terminal.table import escape_controls, print_table
@@ -15,11 +17,8 @@ from decube.kit.errors import Denied, Invalid
 
 Namespace = Annotated[
     str | None,
-    Parameter(
-        name=["--namespace", "-n"],
-        help="For a namespaced resource; usually default.",
-        allow_empty=True,
-    ),
+    Parameter(name=["--namespace", "-n"], help="For a namespaced resource; usually default."),
+    ALLOW_EMPTY,
 ]
 GrantNamespace = Annotated[
     str,

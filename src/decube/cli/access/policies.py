@@ -4,9 +4,11 @@ from pathlib import Path
 from typing import Annotated, Any, Final, Literal
 from urllib.parse import quote
 
+from cyclopts import Parameter
+
 from decube.cli.access.actions import CLUSTER_SCOPED
 from decube.cli.options import Output, Server
-from decube.cli.parsing.declarations import Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.terminal.errors import report_error
 from decube.cli.terminal.inputs import read_manifests
 from decube.cli.terminal.output import OutputFormat, print_line, print_object
@@ -23,7 +25,7 @@ File = Annotated[
     ),
 ]
 Namespace = Annotated[
-    str, Parameter(name=["--namespace", "-n"], help="For roles and rolebindings.", allow_empty=True)
+    str, Parameter(name=["--namespace", "-n"], help="For roles and rolebindings."), ALLOW_EMPTY
 ]
 _ROUTES: Final[dict[str, Kind]] = {
     "Role": "roles",

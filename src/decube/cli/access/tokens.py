@@ -6,10 +6,12 @@ from contextlib import suppress
 from functools import partial
 from typing import Annotated, Any, Final, NamedTuple
 
+from cyclopts import App, Parameter
+
 from decube.cli.access.control import ADMINISTRATORS, print_token
 from decube.cli.arguments import parse_key_value_pairs, parse_ttl_seconds
 from decube.cli.options import Output, Server
-from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.resources import Object, RestResource, read_all_pages
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import OutputFormat, format_pairs, print_line
@@ -19,7 +21,7 @@ from decube.client.rest import RestClient
 from decube.client.routes import EXECUTOR_LABELS, EXECUTORS, SIGNED_TOKENS, TOKENS
 from decube.kit.errors import DecubeError, Denied, Invalid, NotFound, Unimplemented
 
-app = App(name="tokens", help="Create, list and revoke tokens.")
+app = App(name="tokens", help="Create, list and revoke tokens.", version_flags=[])
 
 _LIST_HINT: Final = "`decube access tokens list` shows ids and users"
 
@@ -65,9 +67,7 @@ def create(
     expires: Annotated[
         str, Parameter(help="The time until it expires, like 90d; by default, or with 0, never.")
     ] = "",
-    note: Annotated[
-        str, Parameter(help="What it is for, such as the machine.", allow_empty=True)
-    ] = "",
+    note: Annotated[str, Parameter(help="What it is for, such as the machine."), ALLOW_EMPTY] = "",
     signed: Annotated[
         bool, Parameter(negative=(), help="Create a short-lived token instead, for an hour.")
     ] = False,

@@ -3,6 +3,8 @@
 from contextlib import suppress
 from typing import Annotated, Any, Final
 
+from cyclopts import App, Parameter
+
 from decube.cli.addons.catalogue import DESCRIPTIONS, Addon, AddonName
 from decube.cli.addons.conflicts import keep_default_class, require_no_conflicts
 from decube.cli.addons.status import AddonStatus, read_status
@@ -16,14 +18,13 @@ from decube.cli.orchestrator.apply import (
     versions_with_warning,
 )
 from decube.cli.orchestrator.options import Cluster, Session, WaitingCluster
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_list, print_object
 from decube.cli.terminal.table import print_table
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Invalid, NotFound, Unavailable
 
-app = App(name="addons", help="Install components such as an ingress controller.")
+app = App(name="addons", help="Install components such as an ingress controller.", version_flags=[])
 Name = Annotated[AddonName, Parameter(help="The add-on.")]
 _TIMEOUT_S: Final = 300.0
 _POLL_S: Final = 0.5

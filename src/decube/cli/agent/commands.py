@@ -1,30 +1,28 @@
 """`decube agent`: runs pods on this machine."""
 
 import asyncio
-import os
 import signal
-from collections.abc import Awaitable, Callable
 from ipaddress import ip_address
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeVar
+from typing import Annotated, Literal
 
+from cyclopts import App, Parameter
+
+from decube.cli.agent.start import AgentFlags, LocalServer, reject_dev_node, run_agent_until_signal
 from decube.cli.options import Output, Server
-from decube.cli.orchestrator.connection import admin_kubeconfig
-from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.parsing.child_process import Service
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.output import log_to_stderr, print_line, print_object
 from decube.cli.terminal.table import print_table
+from decube.client.rest import DEFAULT_ADDRESS
+from decube.client.tls import ClientTls
 from decube.containers.types import REGISTRIES_FILE
-from decube.kit.clock import SystemClock
 from decube.kit.durations import parse_duration
-from decube.kit.errors import Conflict, Invalid
+from decube.kit.errors import Invalid
 from decube.kit.imports import import_structlog
 from decube.kit.net.addresses import read_public_ips
 
-if TYPE_CHECKING:
-    from decube.agent.options import SystemReserved
-
-T = TypeVar("T")
 Socket = Annotated[
     Path | None,
     Parameter(
@@ -57,25 +55,24 @@ ImageDirectory = Annotated[
 ]
 ApiServer = Annotated[
     str,
-    Parameter(help="HOST:PORT of the Kubernetes API that this machine joins.", allow_empty=True),
+    Parameter(help="HOST:PORT of the Kubernetes API that this machine joins."),
+    ALLOW_EMPTY,
 ]
-JoinToken = Annotated[
-    str, Parameter(help="What `decube nodes token create` printed.", allow_empty=True)
-]
+JoinToken = Annotated[str, Parameter(help="What `decube nodes token create` printed."), ALLOW_EMPTY]
 NodeAddresses = Annotated[
     str,
     Parameter(
-        help="The address at which other nodes reach this machine; or one of each IP family.",
-        allow_empty=True,
+        help="The address at which other nodes reach this machine; or one of each IP family."
     ),
+    ALLOW_EMPTY,
 ]
 PublicAddresses = Annotated[
     str,
     Parameter(
         help="The address at which clients reach this machine through NAT; or one of each IP "
-        "family.",
-        allow_empty=True,
+        "family."
     ),
+    ALLOW_EMPTY,
 ]
 Kubeconfig = Annotated[
     Path | None, Parameter(help="The cluster to join; by default the server on this machine.")
@@ -85,11 +82,11 @@ Sysctls = Annotated[
     Parameter(
         env_var="DECUBE_ALLOWED_UNSAFE_SYSCTLS",
         help="More sysctls that pods may set, such as `net.core.somaxconn,kernel.msg*`.",
-        allow_empty=True,
     ),
+    ALLOW_EMPTY,
 ]
 NodeName = Annotated[
-    str, Parameter(help="The node's name; by default the last, or the host name.", allow_empty=True)
+    str, Parameter(help="The node's name; by default the last, or the host name."), ALLOW_EMPTY
 ]
 PodMtu = Annotated[
     int,
@@ -129,15 +126,15 @@ Reserved = Annotated[
         env_var="DECUBE_SYSTEM_RESERVED",
         help="What pods leave to the system, such as `cpu=500m,memory=1Gi,pid=1000`. By default "
         "nothing, or a share of the machine if it is also a server.",
-        allow_empty=True,
     ),
+    ALLOW_EMPTY,
 ]
 MaxPods = Annotated[
     int, Parameter(env_var="DECUBE_MAX_PODS", help="The number of pods that this node takes.")
 ]
 _MAX_PODS = range(1, 10_001)
 _DATA_DIRECTORY, _LOG_DIRECTORY = Path("/var/lib/decube/agent"), Path("/var/log/pods")
-app = App(name="agent", help="Run pods as containers on this machine.")
+app = App(name="agent", help="Run pods as containers on this machine.", version_flags=[])
 
 
 @app.default
@@ -165,7 +162,7 @@ def agent(
     max_pods: MaxPods = 110,
     shutdown_grace_period: ShutdownGracePeriod = "45s",
     connection: Server = Server(),
-) -> int:
+) -> Service:
     """Run the pods of this machine until SIGTERM or Ctrl-C. Containers continue.
 
     For example:
@@ -173,87 +170,44 @@ def agent(
         decube agent
         decube agent --server 10.0.0.1:6443 --token TOKEN
     """
-    import_structlog()
-    from decube.agent.options import AgentOptions
-    from decube.agent.process import run
-    from decube.client.kubernetes.kubeconfig import load_client_config
-    from decube.containers.containerd_paths import locate_containerd
-
     shutdown_grace_period_s = _parse_shutdown_grace_period_s(shutdown_grace_period)
-    log_to_stderr()
-    _validate_limits(pod_mtu, max_pods, system_reserved)
-    _reject_dev_node()
-    addresses, public_addresses = _parse_ip_option(ip), _parse_public_ip_option(public_ip)
-    name, file = _establish_identity(name, kubeconfig, data_dir, (server, token), connection)
-    runtime = locate_containerd(containerd).with_cni_option(cni_dir)
-    config = load_client_config(file)
-    options = AgentOptions(
-        name=name,
-        addresses=addresses,
-        public_addresses=public_addresses,
-        containerd=runtime.socket,
-        data=data_dir,
-        logs=log_dir,
-        cni=runtime.cni,
-        kubelet=kubelet_dir,
-        static_pods=static_pods,
-        registries=registries,
-        images=images_dir,
-        unsafe_sysctls=tuple(allowed_unsafe_sysctls.replace(",", " ").split()),
-        pod_mtu=pod_mtu,
-        opens_firewall=firewall == "open",
-        shutdown_grace_period_s=shutdown_grace_period_s,
-        cni_choice=cni,
-        reserved=_resolve_system_reserved(system_reserved, config.destination.host),
-        pods_max=max_pods,
-        kubeconfig=file,
-        has_joined=file == data_dir / "kubeconfig",
-        **_read_mube_variables(),
-    )
-    return run(config, options, lambda ip: print_line(f"node/{name} is ready for pods at {ip}"))
-
-
-def _read_mube_variables() -> dict[str, Any]:
-    """Return the options that only the variables of DeCube's predecessor set."""
-    from decube.agent.health import legacy_heartbeat_interval_s, status_endpoint_overrides_from_env
-
-    return {
-        "health": _parse_health_address(os.environ.get("MUBELET_HEALTH_LISTEN") or ":10250"),
-        "heartbeats": os.environ.get("MUBE_API_SERVER", ""),
-        "heartbeat_s": legacy_heartbeat_interval_s(os.environ),
-        "reported": status_endpoint_overrides_from_env(os.environ),
+    _validate_limits(pod_mtu, max_pods)
+    options = {
+        "addresses": _parse_ip_option(ip),
+        "public_addresses": _parse_public_ip_option(public_ip),
+        "logs": log_dir,
+        "kubelet": kubelet_dir,
+        "static_pods": static_pods,
+        "registries": registries,
+        "images": images_dir,
+        "unsafe_sysctls": tuple(allowed_unsafe_sysctls.replace(",", " ").split()),
+        "pod_mtu": pod_mtu,
+        "opens_firewall": firewall == "open",
+        "shutdown_grace_period_s": shutdown_grace_period_s,
+        "cni_choice": cni,
+        "pods_max": max_pods,
     }
+    flags = AgentFlags(
+        name=name,
+        join=(server, token),
+        kubeconfig=kubeconfig,
+        data_dir=data_dir,
+        containerd=containerd,
+        cni_dir=cni_dir,
+        system_reserved=system_reserved,
+        connection=_to_local_server(connection),
+        options=options,
+    )
+    return Service(run_agent_until_signal, flags)
 
 
-def _establish_identity(
-    name: str, kubeconfig: Path | None, data_dir: Path, join: tuple[str, str], connection: Server
-) -> tuple[str, Path]:
-    """Return the node's name and kubeconfig. `join` has the values of `--server` and `--token`."""
-    from decube.agent.node_name import determine_node_name, verify_certificate_matches_node
-
-    file, own_file = kubeconfig or data_dir / "kubeconfig", data_dir / "kubeconfig"
-    name = name or os.environ.get("MUBELET_NODE_NAME", "") or determine_node_name(file, data_dir)
-    _update_kubeconfig(file, *join, name, is_own=file == own_file)
-    if not (kubeconfig or file.exists()):
-        file = _find_local_kubeconfig(connection, data_dir)
-    verify_certificate_matches_node(file, name)
-    return name, file
+def _to_local_server(server: Server) -> LocalServer:
+    address = None if server.address is DEFAULT_ADDRESS else server.address
+    tls = ClientTls(cacert=server.cacert, cert=server.cert, key_file=server.key_file)
+    return LocalServer(address, server.timeout.seconds, tls, server.token_file)
 
 
-def _resolve_system_reserved(text: str, server_host: str) -> "SystemReserved":
-    from decube.agent.reservation import resolve_system_reserved
-    from decube.installation.layout import UNITS, Layout
-    from decube.kit.net.local_addresses import is_own_host
-
-    # The agent of a server that has joined others may know only their addresses.
-    has_server = (Layout().units / UNITS["server"]).exists() or is_own_host(server_host)
-    return resolve_system_reserved(text, has_server=has_server)
-
-
-def _validate_limits(mtu: int, max_pods: int, system_reserved: str) -> None:
-    from decube.agent.reservation import resolve_system_reserved
-
-    resolve_system_reserved(system_reserved, has_server=False)
+def _validate_limits(mtu: int, max_pods: int) -> None:
     if max_pods not in _MAX_PODS:
         raise Invalid(f"--max-pods must be from 1 to {_MAX_PODS[-1]}, not {max_pods}")
     if mtu and mtu not in _POD_MTUS:
@@ -268,49 +222,6 @@ def _parse_shutdown_grace_period_s(text: str) -> float:
     if seconds < 0:
         raise Invalid("--shutdown-grace-period must not be negative")
     return seconds
-
-
-def _reject_dev_node() -> None:
-    """Raise `Conflict` while `decube dev` has the machine's pod network."""
-    from decube.cli.dev.real_node import is_dev_node_running
-
-    if is_dev_node_running():
-        raise Conflict("this machine is the node of `decube dev`", hint="stop that first")
-
-
-def _update_kubeconfig(file: Path, server: str, token: str, name: str, *, is_own: bool) -> None:
-    """Join with a token, and follow `--server`. A kubeconfig of the user is never replaced."""
-    from decube.agent.bootstrap import join_cluster, set_kubeconfig_server_address
-
-    if token and (is_own or not file.exists()):
-        _wait_for_server(lambda: join_cluster(server, token, name, file, SystemClock().now()))
-    if server and is_own and file.exists():
-        set_kubeconfig_server_address(server, name, file)
-
-
-def _find_local_kubeconfig(connection: Server, data_dir: Path) -> Path:
-    """Return the kubeconfig of this machine's server. Only a former node waits for that server."""
-    from decube.agent.node_name import NODE_NAME_FILE
-
-    if not (data_dir / NODE_NAME_FILE).exists():
-        return admin_kubeconfig(connection)
-    return _wait_for_server(lambda: asyncio.to_thread(admin_kubeconfig, connection))
-
-
-def _wait_for_server(request: Callable[[], Awaitable[T]]) -> T:
-    """Repeat a request until a server responds. SIGTERM and Ctrl-C exit with 0, as later on."""
-    from decube.agent.server_wait import retry_until_server_responds
-    from decube.kit.process.signals import run_until_signal
-
-    results = []
-
-    async def wait() -> None:
-        results.append(await retry_until_server_responds(request, SystemClock()))
-
-    run_until_signal(wait())
-    if not results:
-        raise SystemExit(0)
-    return results[0]
 
 
 def _parse_ip_option(value: str) -> tuple[str, ...]:
@@ -328,14 +239,6 @@ def _parse_public_ip_option(value: str) -> tuple[str, ...]:
         return tuple(filter(None, read_public_ips(value).split(",")))
     except ValueError as error:
         raise Invalid(f"--public-ip: {error}", field="public_ip") from error
-
-
-def _parse_health_address(value: str) -> tuple[str, int]:
-    """Parse `MUBELET_HEALTH_LISTEN`, such as `:10250` or `127.0.0.1:10250`, to host and port."""
-    host, _, port = value.rpartition(":")
-    if not port.isdecimal():
-        raise Invalid(f'MUBELET_HEALTH_LISTEN is not an address: "{value}"', field="health")
-    return host.strip("[]") or "0.0.0.0", int(port)  # noqa: S104 - other machines ask, too
 
 
 @app.command
@@ -360,7 +263,7 @@ def reset(
     from decube.containers.containerd_paths import locate_containerd
     from decube.kit.process.directory_lock import lock_directory
 
-    _reject_dev_node()
+    reject_dev_node()
     confirm("remove all pods from this machine, and its access to the cluster", yes=yes)
     runtime = locate_containerd(containerd).with_cni_option(cni_dir)
     paths = NodeResetPaths(runtime.socket, data_dir, log_dir, runtime.cni)

@@ -6,6 +6,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
+from cyclopts import App, Parameter
+
 from decube.cli.arguments import parse_key_value_pairs, parse_ttl_seconds
 from decube.cli.options import Output, Server
 from decube.cli.orchestrator.connection import (
@@ -13,7 +15,6 @@ from decube.cli.orchestrator.connection import (
     connect,
     select_kubeconfigs,
 )
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.client.routes import KUBERNETES_MOUNT
@@ -26,9 +27,11 @@ if TYPE_CHECKING:
 
 
 _API_ENDPOINT_SLICE_PATH = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes"
-app = App(name="nodes", help="List the machines of the cluster, and let more join.")
+app = App(
+    name="nodes", help="List the machines of the cluster, and let more join.", version_flags=[]
+)
 app.command("decube.cli.orchestrator.get:list_nodes", name="list")
-token_app = App(name="token", help="Tokens with which machines join.")
+token_app = App(name="token", help="Tokens with which machines join.", version_flags=[])
 app.command(token_app)
 
 

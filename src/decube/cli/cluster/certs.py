@@ -3,14 +3,16 @@
 from pathlib import Path
 from typing import Annotated, Final, Literal
 
+from cyclopts import App, Parameter
+
 from decube.cli.cluster.options import Form
-from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.server.certs import parse_hosts, print_written_paths
 
-app = App(name="certs", help="Make the certificates of an etcd cluster.")
+app = App(name="certs", help="Make the certificates of an etcd cluster.", version_flags=[])
 
 Directory = Annotated[
-    Path, Parameter(name="--cert-dir", help="The directory of ca.crt and ca.key.", allow_empty=True)
+    Path, Parameter(name="--cert-dir", help="The directory of ca.crt and ca.key."), ALLOW_EMPTY
 ]
 _LOOPBACK: Final = ("localhost", "127.0.0.1")
 

@@ -4,13 +4,14 @@ import json
 from pathlib import Path
 from typing import Annotated
 
+from cyclopts import App, Parameter
+
 from decube.cli.cluster.certs import app as certs
 from decube.cli.cluster.change import pause, remove, replace, resize, resume, switchover, upgrade
 from decube.cli.cluster.snapshots import app as snapshot
 from decube.cli.cluster.snapshots import restore
 from decube.cli.cluster.start import RunOptions, run_cluster_manager
 from decube.cli.cluster.status import history, members, status
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.output import print_line
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.version import product_version
@@ -83,6 +84,7 @@ app = App(
 For the machines that run pods, use `decube nodes`. `decube status` shows all
 parts of a server.
 """,
+    version_flags=[],
 )
 # In the order of the help.
 app.command(run)

@@ -4,9 +4,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Final, Literal
 
+from cyclopts import Parameter
+
 from decube.cli.cluster.client import ManagerClient, find_manager
 from decube.cli.options import OUTPUT
-from decube.cli.parsing.declarations import Parameter
 
 _GROUP: Final = "Manager"
 

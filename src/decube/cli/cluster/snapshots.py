@@ -3,9 +3,10 @@
 import sys
 from typing import Annotated, Any
 
+from cyclopts import App, Parameter
+
 from decube.cli.cluster.change import send_change_request
 from decube.cli.cluster.options import DryRun, Form, ManagerOptions
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import format_size, print_line, print_object
@@ -13,7 +14,7 @@ from decube.cli.terminal.progress import progress_bar
 from decube.cli.terminal.table import Columns, print_table
 from decube.kit.errors import Unavailable
 
-app = App(name="snapshot")
+app = App(name="snapshot", version_flags=[])
 _BACKUPS = Columns(("SNAPSHOT", "CREATED", "REVISION", "SIZE", "VERIFIED", "LOCATION"), 4)
 
 

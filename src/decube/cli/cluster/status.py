@@ -4,9 +4,10 @@ import sys
 import threading
 from typing import Annotated, Any, Final
 
+from cyclopts import Parameter
+
 from decube.cli.cluster.client import ManagerClient
 from decube.cli.cluster.options import Form, ManagerOptions
-from decube.cli.parsing.declarations import Parameter
 from decube.cli.terminal.output import format_size, print_line, print_object
 from decube.cli.terminal.table import Columns, print_table
 

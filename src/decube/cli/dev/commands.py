@@ -3,17 +3,19 @@
 from pathlib import Path
 from typing import Annotated
 
+from cyclopts import App, Parameter
+
 from decube.cli.dev.options import DevOptions
 from decube.cli.options import ObjectOutput
-from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 
-app = App(name="dev")
+app = App(name="dev", version_flags=[])
 
 
 @app.default
 def dev(
     *command: Annotated[
-        str, Parameter(help="A command to run with the cluster, after --.", allow_empty=True)
+        str, Parameter(help="A command to run with the cluster, after --."), ALLOW_EMPTY
     ],
     demo: Annotated[
         bool, Parameter(negative=(), help="Add the application hello and the job greet.")

@@ -10,8 +10,9 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import ConfigFile, ObjectOutput, Timeout
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.server_selection import open_client
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import escape_controls
@@ -24,7 +25,7 @@ from decube.kit.imports import import_structlog
 if TYPE_CHECKING:
     from decube.doctor.findings import Finding
 
-app = App(name="doctor")
+app = App(name="doctor", version_flags=[])
 
 _UNHEALTHY: Final = 7
 _COLORS: Final = {"ok": "32", "skipped": "2", "warning": "1;33", "error": "1;31"}

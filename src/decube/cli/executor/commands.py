@@ -4,13 +4,16 @@ import dataclasses
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
+from cyclopts import App, Parameter
+
 from decube.cli.arguments import parse_key_value_pairs
 from decube.cli.executor.start import build_executor_options, run_executor_until_signal
 from decube.cli.options import Address, CaFingerprint, Credentials, Output, Timeout
-from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.parsing.child_process import Service
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.terminal.output import print_line, print_object
 
-app = App(name="executor", help="Run jobs on this machine for a server.")
+app = App(name="executor", help="Run jobs on this machine for a server.", version_flags=[])
 app.command("decube.cli.executor.listing:list_executors", name="list")
 app.command("decube.cli.executor.labels:app", name="labels")
 
@@ -22,9 +25,7 @@ class ServerFlags(Credentials):
 
     server: Annotated[Address, Parameter(name=["--server", "--address"])] = ""
     ca_fingerprint: CaFingerprint = ""
-    token: Annotated[
-        str, Parameter(help="The token itself.", group="Connection", allow_empty=True)
-    ] = ""
+    token: Annotated[str, Parameter(help="The token itself.", group="Connection"), ALLOW_EMPTY] = ""
     timeout: Annotated[Timeout | None, Parameter(group="Connection")] = None
 
 
@@ -36,10 +37,10 @@ class KubernetesFlags:
     kubeconfig: Annotated[
         str, Parameter(help="The file with credentials; by default that of kubectl, or the pod's.")
     ] = ""
-    context: Annotated[str, Parameter(help="A context of that file.", allow_empty=True)] = ""
-    namespace: Annotated[str, Parameter(help="The namespace of the jobs.", allow_empty=True)] = ""
+    context: Annotated[str, Parameter(help="A context of that file."), ALLOW_EMPTY] = ""
+    namespace: Annotated[str, Parameter(help="The namespace of the jobs."), ALLOW_EMPTY] = ""
     service_account: Annotated[
-        str, Parameter(help="The service account of the jobs.", allow_empty=True)
+        str, Parameter(help="The service account of the jobs."), ALLOW_EMPTY
     ] = ""
     annotation: Annotated[
         tuple[str, ...],
@@ -48,7 +49,7 @@ class KubernetesFlags:
 
 
 Name = Annotated[
-    str, Parameter(help="The executor's name; by default that of this machine.", allow_empty=True)
+    str, Parameter(help="The executor's name; by default that of this machine."), ALLOW_EMPTY
 ]
 DataDir = Annotated[
     Path | None,
@@ -63,17 +64,13 @@ ConfigFile = Annotated[
 ]
 Socket = Annotated[
     Path | None,
-    Parameter(
-        help="The socket of containerd; by default the one that `decube agent` would use.",
-        allow_empty=True,
-    ),
+    Parameter(help="The socket of containerd; by default the one that `decube agent` would use."),
+    ALLOW_EMPTY,
 ]
 RegistriesFile = Annotated[
     Path | None,
-    Parameter(
-        help="Mirrors, credentials and CAs; by default /etc/decube/registries.yaml.",
-        allow_empty=True,
-    ),
+    Parameter(help="Mirrors, credentials and CAs; by default /etc/decube/registries.yaml."),
+    ALLOW_EMPTY,
 ]
 
 
@@ -105,7 +102,7 @@ def start_executor(
         int | None, Parameter(help="The number of simulated executors in this process.")
     ] = None,
     user: Annotated[
-        str, Parameter(help="The user of the jobs. Root must give one.", allow_empty=True)
+        str, Parameter(help="The user of the jobs. Root must give one."), ALLOW_EMPTY
     ] = "",
     data_dir: DataDir = None,
     grace: Annotated[
@@ -115,7 +112,7 @@ def start_executor(
     config: ConfigFile = None,
     cluster: KubernetesFlags = KubernetesFlags(),
     connection: ServerFlags = ServerFlags(),
-) -> int:
+) -> Service:
     """Run jobs until SIGTERM or Ctrl-C.
 
     The executor connects to the server; the server never connects to it. On the
@@ -147,7 +144,7 @@ def start_executor(
         **_cluster_options(cluster),
         **_server_options(connection),
     }
-    return run_executor_until_signal(flags)
+    return Service(run_executor_until_signal, flags)
 
 
 @app.command

@@ -2,16 +2,19 @@
 
 from typing import Final
 
+from cyclopts import App
+
 from decube.cli.jobs.client import job_client
 from decube.cli.options import Output, Server
-from decube.cli.parsing.declarations import App
 from decube.cli.resources import Listing, RestResource
 from decube.cli.terminal.table import Columns
 from decube.client.routes import EXECUTOR_LABELS
 from decube.kit.errors import NotFound
 from decube.model.names import quoted
 
-app = App(name="labels", help="List and release the labels that only tokens can grant.")
+app = App(
+    name="labels", help="List and release the labels that only tokens can grant.", version_flags=[]
+)
 
 _LABEL: Final = RestResource(
     name="label",

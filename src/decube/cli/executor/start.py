@@ -1,8 +1,8 @@
 """Starts an executor, bypassing the argument parser where possible.
 
-The parser takes 14 MB of memory, which a long-running executor would keep. `decube executor start`
-usually gets only options with a single value, which this module parses itself. The full parser
-handles everything else, such as help and usage errors.
+`decube executor start` usually gets only options with a single value, which this module parses
+itself. The full parser handles everything else, such as help and usage errors, in a child process:
+a long-running executor would keep its memory.
 """
 
 from __future__ import annotations

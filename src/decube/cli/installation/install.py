@@ -4,9 +4,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
+from cyclopts import App, Parameter
+
 from decube.cli.installation.options import Containerd, DryRun, Host, Name, PublicIp
 from decube.cli.options import ObjectOutput
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.kit.errors import DecubeError, Invalid
 from decube.kit.text import count_of
@@ -19,7 +20,7 @@ let your service manager run these two as root, and restart them when they exit:
     decube up --agent --set security.issue_certificates=true --set access.required=true \\
       --set api.rest.address=:8080 --set orchestrator.address=:6443
     decube executor start --user nobody --server unix:/var/lib/decube/rest.sock"""
-app = App(name="install")
+app = App(name="install", version_flags=[])
 
 
 @Parameter(name="*", group="Restore a lost installation")

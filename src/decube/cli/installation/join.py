@@ -3,9 +3,10 @@
 from pathlib import Path
 from typing import Annotated, Final, Literal
 
+from cyclopts import App, Parameter
+
 from decube.cli.installation.options import Containerd, DryRun, Host, Name, PublicIp
 from decube.cli.options import ObjectOutput
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.inputs import read_input
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.text import decode
@@ -17,7 +18,7 @@ _WITHOUT_SYSTEMD: Final = {
     "executor": _RUN + "decube executor start --user nobody --server URL --token-file FILE\n"
     "  `decube access tokens create --executor NAME` on a server creates that token",
 }
-app = App(name="join")
+app = App(name="join", version_flags=[])
 
 
 @app.default

@@ -2,7 +2,7 @@
 
 from typing import Annotated, Literal
 
-from decube.cli.parsing.declarations import Parameter
+from cyclopts import Parameter
 
 Name = Annotated[
     str, Parameter(help="The name of this machine in the cluster; by default its host name.")

@@ -4,9 +4,10 @@ import os
 from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated
 
+from cyclopts import App, Parameter
+
 from decube.cli.installation.options import DryRun
 from decube.cli.options import ObjectOutput
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import as_yaml, print_line, print_object
@@ -15,7 +16,7 @@ from decube.kit.errors import DecubeError
 if TYPE_CHECKING:
     from decube.installation.layout import Layout
 
-app = App(name="uninstall")
+app = App(name="uninstall", version_flags=[])
 
 
 @app.default

@@ -4,8 +4,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import Address, ObjectOutput, Timeout
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.client.rest import DEFAULT_ADDRESS
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
     from decube.installation.layout import Layout
     from decube.installation.upgrade.record import Upgrade
 
-app = App(name="upgrade")
+app = App(name="upgrade", version_flags=[])
 
 _NOT_UPGRADED: Final = 7
 Internal = Annotated[bool, Parameter(show=False, negative=())]

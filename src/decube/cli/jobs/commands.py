@@ -2,7 +2,9 @@
 
 from typing import Final
 
-from decube.cli.parsing.declarations import App
+from cyclopts import App
+
+from decube.cli.parsing.groups import add_groups
 
 _COMMANDS: Final = {
     "Run jobs": {
@@ -44,5 +46,6 @@ app = App(
 
 These are not Kubernetes' Jobs, which `decube get jobs` shows.
 """,
+    version_flags=[],
 )
-app.add_groups("decube.cli.jobs", _COMMANDS)
+add_groups(app, "decube.cli.jobs", _COMMANDS)

@@ -3,9 +3,11 @@
 import sys
 from typing import Annotated
 
+from cyclopts import Parameter
+
 from decube.cli.jobs.client import EMAIL, HOST, TIMEOUT, TOKEN, parse_timeout, user_config_file
 from decube.cli.options import Output
-from decube.cli.parsing.declarations import Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.terminal.confirmation import Yes
 from decube.cli.terminal.output import as_yaml, print_line, print_object
 from decube.client.rest import RestClient
@@ -15,12 +17,12 @@ from decube.kit.files import replace_file
 
 def config(
     *,
-    cp_host: Annotated[str, Parameter(help="Address of the server's REST API.", allow_empty=True)],
+    cp_host: Annotated[str, Parameter(help="Address of the server's REST API."), ALLOW_EMPTY],
     email_id: Annotated[
-        str, Parameter(help="Your e-mail address, for information.", allow_empty=True)
+        str, Parameter(help="Your e-mail address, for information."), ALLOW_EMPTY
     ] = "",
     token: Annotated[
-        str, Parameter(help="Your token. `decube login` keeps it, too.", allow_empty=True)
+        str, Parameter(help="Your token. `decube login` keeps it, too."), ALLOW_EMPTY
     ] = "",
     time_out: Annotated[
         int, Parameter(help="Seconds for a request, at most a day; 0 is the default.")

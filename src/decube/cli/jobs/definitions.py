@@ -8,12 +8,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Final, Literal
 
+from cyclopts import Parameter
+
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.job_files import JobFile, read_jobs
 from decube.cli.jobs.output import JOB, format_value
 from decube.cli.options import Output, Server
 from decube.cli.other_meanings import report_empty_list
-from decube.cli.parsing.declarations import Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.resources import Object, read_all_pages
 from decube.cli.terminal.errors import exit_code_for_error, report, report_error
 from decube.cli.terminal.output import OutputFormat, print_line, print_separator
@@ -178,7 +180,7 @@ def list_jobs(
         bool, Parameter(name=["--long", "-l"], negative=(), help="Also show descriptions.")
     ] = False,
     selector: Annotated[
-        str, Parameter(help="By label: team=web,tier in (a,b),!old.", allow_empty=True)
+        str, Parameter(help="By label: team=web,tier in (a,b),!old."), ALLOW_EMPTY
     ] = "",
     server: Server = Server(),
     output: Output = "table",

@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Final, TextIO
 
+from cyclopts import Parameter
+
 from decube.cli.jobs.arguments import parse_argument_lists, parse_arguments, read_argument_file
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.logs import follow_to_end
@@ -14,7 +16,7 @@ from decube.cli.jobs.output import JOB
 from decube.cli.jobs.runs import RUN, exit_code_for_run, report_failure
 from decube.cli.jobs.steps import follow_workflow
 from decube.cli.options import Output, Server
-from decube.cli.parsing.declarations import Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.resources import Object
 from decube.cli.terminal.errors import report, report_error
 from decube.cli.terminal.output import print_line
@@ -59,13 +61,10 @@ def run(
     priority: Annotated[int | None, Parameter(help="0 to 100; by default that of the job.")] = None,
     idempotency_key: Annotated[
         str,
-        Parameter(
-            help="With the same key, a repeated command queues no second run.", allow_empty=True
-        ),
+        Parameter(help="With the same key, a repeated command queues no second run."),
+        ALLOW_EMPTY,
     ] = "",
-    callback_url: Annotated[
-        str, Parameter(help="This URL gets the result.", allow_empty=True)
-    ] = "",
+    callback_url: Annotated[str, Parameter(help="This URL gets the result."), ALLOW_EMPTY] = "",
     server: Server = Server(),
     output: Output = "table",
 ) -> int:
@@ -113,11 +112,8 @@ def execute(
     job_name: Annotated[str, Parameter(help="The job.")],
     args: Annotated[
         tuple[str, ...],
-        Parameter(
-            negative=(),
-            help="Parameters as NAME=VALUE,NAME=VALUE; can be repeated.",
-            allow_empty=True,
-        ),
+        Parameter(negative=(), help="Parameters as NAME=VALUE,NAME=VALUE; can be repeated."),
+        ALLOW_EMPTY,
     ] = (),
     server: Server = Server(),
     output: Output = "table",

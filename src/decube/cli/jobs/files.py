@@ -7,12 +7,14 @@ from pathlib import Path
 from typing import Annotated, BinaryIO, Final
 from urllib.parse import quote
 
+from cyclopts import Parameter
+
 from decube.cli.jobs.arguments import parse_arguments
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.output import JOB
 from decube.cli.jobs.runs import RUN
 from decube.cli.options import Output, Server
-from decube.cli.parsing.declarations import Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.resources import Object
 from decube.cli.terminal.errors import report, translate_file_error
 from decube.cli.terminal.output import format_size, print_line, print_list, write_bytes
@@ -48,10 +50,9 @@ def download(
     to: Annotated[
         Path,
         Parameter(
-            allow_leading_hyphen=True,
-            help="The directory; - prints one file to standard output.",
-            allow_empty=True,
+            allow_leading_hyphen=True, help="The directory; - prints one file to standard output."
         ),
+        ALLOW_EMPTY,
     ] = Path(),
     force: Annotated[bool, Parameter(negative=(), help="Replace files that exist.")] = False,
     server: Server = Server(),

@@ -4,13 +4,15 @@ import sys
 from contextlib import closing
 from typing import Annotated, TextIO
 
+from cyclopts import Parameter
+
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.log_stream import LogStream
 from decube.cli.jobs.runs import RUN, parse_run_id
 from decube.cli.jobs.step_logs import LogSelection, StepLogs
 from decube.cli.jobs.workflow import poll_workflow, read_workflow
 from decube.cli.options import Server
-from decube.cli.parsing.declarations import Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.live_region import LiveRegion
 from decube.cli.terminal.log_printer import LogPrinter
@@ -45,9 +47,9 @@ def logs(
     follow: Follow = False,
     tail: Annotated[int | None, Parameter(help="Only this number of last lines.")] = None,
     attempt: Annotated[int, Parameter(help="An earlier attempt; by default the latest.")] = 0,
-    step: Annotated[str, Parameter(help="Only this step of a workflow.", allow_empty=True)] = "",
+    step: Annotated[str, Parameter(help="Only this step of a workflow."), ALLOW_EMPTY] = "",
     machine: Annotated[
-        str, Parameter(help="Only steps on the executor with this name.", allow_empty=True)
+        str, Parameter(help="Only steps on the executor with this name."), ALLOW_EMPTY
     ] = "",
     server: Server = Server(),
 ) -> int:

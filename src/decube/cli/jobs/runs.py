@@ -3,13 +3,15 @@
 from collections.abc import Sequence
 from typing import Annotated, Any, Final
 
+from cyclopts import Parameter
+
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.output import JOB, format_value
 from decube.cli.jobs.step_tree import print_tree
 from decube.cli.jobs.workflow import read_workflow
 from decube.cli.options import Output, Server
 from decube.cli.other_meanings import join_hints, pointer_for_command
-from decube.cli.parsing.declarations import Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.resources import Object, RestResource, read_all_pages
 from decube.cli.terminal.errors import report, report_error
 from decube.cli.terminal.output import format_size, print_line, print_separator
@@ -89,12 +91,13 @@ def report_failure(run: dict[str, Any]) -> None:
 
 def runs(
     *,
-    job: Annotated[str, Parameter(help="Only runs of this job.", allow_empty=True)] = "",
+    job: Annotated[str, Parameter(help="Only runs of this job."), ALLOW_EMPTY] = "",
     state: Annotated[
         str,
-        Parameter(help="Only runs in this state, such as running or in_doubt.", allow_empty=True),
+        Parameter(help="Only runs in this state, such as running or in_doubt."),
+        ALLOW_EMPTY,
     ] = "",
-    user: Annotated[str, Parameter(help="Only runs of this user.", allow_empty=True)] = "",
+    user: Annotated[str, Parameter(help="Only runs of this user."), ALLOW_EMPTY] = "",
     mine: Annotated[bool, Parameter(negative=(), help="Only your own runs.")] = False,
     limit: Annotated[int, Parameter(help="The maximum number; 0 lists all.")] = _LIMIT_DEFAULT,
     server: Server = Server(),

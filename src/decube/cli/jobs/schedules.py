@@ -4,13 +4,14 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Annotated, Any, Final, Literal
 
+from cyclopts import App, Parameter
+
 from decube.cli.arguments import parse_ttl_seconds
 from decube.cli.jobs.arguments import parse_arguments
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.output import JOB
 from decube.cli.jobs.runs import RUN
 from decube.cli.options import Output, Server
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.resources import Object, RestResource, read_all_pages
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import OutputFormat, format_pairs, print_line, print_object
@@ -21,7 +22,7 @@ from decube.kit.durations import Duration
 from decube.kit.errors import Denied, Invalid, NotFound
 from decube.model.catch_up import CATCH_UP_S_MAX, CATCH_UP_S_MIN
 
-app = App(name="schedule", help="Run jobs at certain times.")
+app = App(name="schedule", help="Run jobs at certain times.", version_flags=[])
 
 _NEXT_SHOWN: Final = 3
 

@@ -6,10 +6,11 @@ from pathlib import Path
 from typing import Annotated, Final
 from urllib.parse import quote
 
+from cyclopts import App, Parameter
+
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.output import JOB
 from decube.cli.options import Output, Server
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.inputs import prompt_hidden, read_input
 from decube.cli.terminal.output import print_line, print_object
@@ -20,7 +21,7 @@ from decube.kit.text import decode
 
 _ROTATION_S_MAX: Final = 3600.0
 
-app = App(name="secrets", help="Set and list the secrets of jobs.")
+app = App(name="secrets", help="Set and list the secrets of jobs.", version_flags=[])
 
 
 @app.command(name="set")

@@ -4,13 +4,15 @@ import sys
 from contextlib import closing
 from typing import Annotated, Literal, TextIO
 
+from cyclopts import Parameter
+
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.runs import RUN, exit_code_for_run, parse_run_id, report_failure
 from decube.cli.jobs.step_logs import LogSelection, StepLogs
 from decube.cli.jobs.step_tree import StepProgress, print_tree
 from decube.cli.jobs.workflow import StepEntry, Workflow, poll_workflow, read_workflow
 from decube.cli.options import Output, Server
-from decube.cli.parsing.declarations import Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.terminal.live_region import can_redraw
 from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.client.rest import RestClient
@@ -19,9 +21,8 @@ from decube.kit.errors import Conflict, Denied, Invalid
 StepName = Annotated[str, Parameter(help="The step; needed only if several await approval.")]
 Comment = Annotated[
     str,
-    Parameter(
-        name=["--comment", "-m"], help="The reason, which is shown with the step.", allow_empty=True
-    ),
+    Parameter(name=["--comment", "-m"], help="The reason, which is shown with the step."),
+    ALLOW_EMPTY,
 ]
 
 

@@ -5,12 +5,13 @@ from functools import partial
 from pathlib import Path
 from typing import Annotated, Final, Literal
 
+from cyclopts import App, Parameter
+
 from decube.cli.arguments import parse_ttl_seconds
 from decube.cli.jobs.arguments import parse_arguments
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.output import JOB
 from decube.cli.options import Output, Server
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.resources import Object, RestResource, read_all_pages
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.inputs import InputFile
@@ -20,7 +21,7 @@ from decube.client.rest import RestClient
 from decube.client.routes import TRIGGERS
 from decube.kit.errors import Invalid
 
-app = App(name="triggers", help="Run jobs when a signed webhook arrives.")
+app = App(name="triggers", help="Run jobs when a signed webhook arrives.", version_flags=[])
 
 FromPayload = Annotated[
     tuple[str, ...],

@@ -8,6 +8,8 @@ import asyncio
 from functools import partial
 from typing import Annotated, Any
 
+from cyclopts import App, Parameter
+
 from decube.cli.arguments import BYTES, COUNT, to_printable_line
 from decube.cli.kv.lease import app as lease_app
 from decube.cli.kv.login import run_with_login_or_port
@@ -23,7 +25,6 @@ from decube.cli.kv.output import (
 from decube.cli.kv.rest_reads import list_keys, read_key, sees_all_keys
 from decube.cli.kv.target import EtcdTarget, parse_lease_id, revision_hints, run_with_store
 from decube.cli.options import Consistency
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.inputs import read_input
 from decube.cli.terminal.output import print_line, print_object
@@ -49,7 +50,7 @@ from decube.store.types import (
     lease_not_found_error,
 )
 
-app = App(name="kv", help="Read and write the store over the etcd API.")
+app = App(name="kv", help="Read and write the store over the etcd API.", version_flags=[])
 app.command(lease_app)
 app.command(compact)
 app.command(alarm_app)

@@ -3,11 +3,12 @@
 import asyncio
 from typing import Annotated, Final
 
+from cyclopts import App, Parameter
+
 from decube.cli.arguments import parse_ttl_seconds, to_printable_line
 from decube.cli.kv.output import KvOutput
 from decube.cli.kv.target import EtcdTarget, parse_lease_id, run_with_store
 from decube.cli.other_meanings import report_empty_list
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object, print_stream_item
 from decube.kit.clock import SystemClock
@@ -22,6 +23,7 @@ app = App(
 There are two other kinds of leases: `decube leases` holds names as locks, and
 `decube get leases` shows those of Kubernetes.
 """,
+    version_flags=[],
 )
 
 _KEEP_ALIVES_PER_TTL: Final = 3

@@ -8,11 +8,12 @@ import asyncio
 from contextlib import nullcontext, suppress
 from typing import TYPE_CHECKING, Annotated
 
+from cyclopts import App, Parameter
+
 from decube.cli.arguments import COUNT
 from decube.cli.kv.login import run_with_login_or_port
 from decube.cli.kv.output import KvOutput
 from decube.cli.kv.target import EtcdTarget, revision_hints, run_with_store
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.output import print_line, print_object
 from decube.client.routes import ALARMS, COMPACT
 from decube.kit.errors import Compacted
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 
     from decube.store.remote import RemoteStore
 
-alarm_app = App(name="alarm", help="List and disarm the alarms of the store.")
+alarm_app = App(name="alarm", help="List and disarm the alarms of the store.", version_flags=[])
 
 
 def compact(

@@ -11,8 +11,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
+from cyclopts import Parameter
+
 from decube.cli.options import TIMEOUT_DEFAULT, Address, Credentials, Timeout
-from decube.cli.parsing.declarations import Parameter
 from decube.cli.server_selection import local_data_directory, open_client, read_secured_server
 from decube.client.hints import HINTS_BY_REASON
 from decube.client.logins import find_login

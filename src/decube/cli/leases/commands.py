@@ -3,10 +3,12 @@
 from functools import partial
 from typing import Annotated, Final
 
+from cyclopts import App, Parameter
+
 from decube.cli.arguments import parse_lease_ttl_seconds
 from decube.cli.options import Metadata, Output, Server, Timeout, parse_metadata_options
 from decube.cli.other_meanings import report_empty_list
-from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.parsing.values import ALLOW_ANY_ENCODING, ALLOW_EMPTY
 from decube.cli.resources import Object, RestResource, read_all_pages
 from decube.cli.terminal.output import format_pairs
 from decube.cli.terminal.table import Columns
@@ -21,6 +23,7 @@ app = App(
 There are two other kinds of leases: `decube kv lease` has those of etcd
 clients, and `decube get leases` shows those of Kubernetes.
 """,
+    version_flags=[],
 )
 GRACE_DEFAULT = Duration.of_seconds(10)
 
@@ -61,8 +64,8 @@ def create(
 @app.command(name="list")
 def list_leases(
     *,
-    holder: Annotated[str, Parameter(help="Only leases of this holder.", allow_empty=True)] = "",
-    name: Annotated[str, Parameter(help="Only the lease with this name.", allow_empty=True)] = "",
+    holder: Annotated[str, Parameter(help="Only leases of this holder."), ALLOW_EMPTY] = "",
+    name: Annotated[str, Parameter(help="Only the lease with this name."), ALLOW_EMPTY] = "",
     limit: Annotated[int, Parameter(help="The maximum number of leases; 0 lists all.")] = 0,
     server: Server = Server(),
     output: Output = "table",
@@ -145,17 +148,13 @@ def delete(
 
 @app.command
 def run(
-    *command: Annotated[
-        str, Parameter(allow_leading_hyphen=True, allow_any_encoding=True, allow_empty=True)
-    ],
+    *command: Annotated[str, Parameter(allow_leading_hyphen=True), ALLOW_ANY_ENCODING, ALLOW_EMPTY],
     name: Annotated[str, Parameter(help="The name that only one holder has at a time.")],
     ttl: Annotated[str, Parameter(help="The TTL of the lease after its last renewal.")] = "30s",
     holder: Annotated[
         str,
-        Parameter(
-            help="The shown holder, to which the process is added; by default the host.",
-            allow_empty=True,
-        ),
+        Parameter(help="The shown holder, to which the process is added; by default the host."),
+        ALLOW_EMPTY,
     ] = "",
     wait: Annotated[bool, Parameter(help="Wait while another holder has the name.")] = True,
     wait_timeout: Annotated[

@@ -9,6 +9,8 @@ import sys
 from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Literal
 
+from cyclopts import App, Parameter
+
 from decube.cli.migrate.options import (
     MigrationScope,
     SourceOptions,
@@ -18,7 +20,6 @@ from decube.cli.migrate.options import (
 )
 from decube.cli.migrate.output import MigrationPrinter
 from decube.cli.options import OUTPUT
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.confirmation import Yes
 from decube.cli.terminal.errors import INTERRUPTED, report
 from decube.kit.errors import Invalid, Unavailable
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
     from decube.store.migration.options import MigrationOptions
     from decube.store.remote import RemoteOptions
 
-app = App(name="migrate")
+app = App(name="migrate", version_flags=[])
 
 _SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 

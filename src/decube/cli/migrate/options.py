@@ -7,9 +7,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
+from cyclopts import Parameter
 
 from decube.cli.arguments import BYTES
-from decube.cli.parsing.declarations import Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.terminal.inputs import prompt_hidden
 from decube.kit.errors import Invalid, Unavailable, system_reason
 from decube.kit.text import read_text
@@ -92,7 +93,7 @@ class SourceOptions:
     from_key: Annotated[
         Path | None, Parameter(help="Private key (PEM) of --from-cert.", group="Source")
     ] = None
-    from_user: Annotated[str, Parameter(help=_USER_HELP, allow_empty=True, group="Source")] = ""
+    from_user: Annotated[str, Parameter(help=_USER_HELP, group="Source"), ALLOW_EMPTY] = ""
     from_password_file: Annotated[Path | None, Parameter(help=_PASSWORD_HELP, group="Source")] = (
         None
     )
@@ -120,7 +121,7 @@ class TargetOptions:
     to_key: Annotated[
         Path | None, Parameter(help="Private key (PEM) of --to-cert.", group="Target")
     ] = None
-    to_user: Annotated[str, Parameter(help=_USER_HELP, allow_empty=True, group="Target")] = ""
+    to_user: Annotated[str, Parameter(help=_USER_HELP, group="Target"), ALLOW_EMPTY] = ""
     to_password_file: Annotated[Path | None, Parameter(help=_PASSWORD_HELP, group="Target")] = None
 
     def to_client_options(self, passwords: Mapping[str, str]) -> RemoteOptions:

@@ -8,6 +8,8 @@ from itertools import zip_longest
 from typing import TYPE_CHECKING, Annotated, Final, NamedTuple, cast
 from urllib.parse import urlencode
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import Output
 from decube.cli.orchestrator.job_definitions import bind_jobs, definition_of
 from decube.cli.orchestrator.manifest_scalars import settle_scalars
@@ -19,7 +21,6 @@ from decube.cli.orchestrator.manifests import (
     resolve_manifests,
 )
 from decube.cli.orchestrator.options import Cluster, Session
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report, report_error
 from decube.cli.terminal.output import print_line, print_list
 from decube.kit.errors import Conflict, DecubeError, Invalid, NotFound, Unavailable
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.resource import Object
 
-app = App(name="apply")
+app = App(name="apply", version_flags=[])
 _APPLY_PATCH: Final = "application/apply-patch+yaml"
 _ESTABLISHED_S_MAX: Final = 10
 _POLL_S: Final = 0.05

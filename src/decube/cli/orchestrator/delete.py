@@ -3,6 +3,8 @@
 from collections.abc import Sequence
 from typing import Annotated, Any, Final, Literal
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import Output
 from decube.cli.orchestrator.job_definitions import BoundJob, bind_jobs
 from decube.cli.orchestrator.manifests import (
@@ -27,13 +29,12 @@ from decube.cli.orchestrator.wait import (
     wait_for_conditions,
 )
 from decube.cli.other_meanings import add_pointer, pointer_for_resource
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.errors import report, report_error
 from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import DecubeError, Invalid, NotFound
 
-app = App(name="delete")
+app = App(name="delete", version_flags=[])
 _TIMEOUT_S: Final = 600.0
 
 

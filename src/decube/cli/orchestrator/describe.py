@@ -4,6 +4,8 @@ from base64 import b64decode
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from cyclopts import App
+
 from decube.cli.options import Output
 from decube.cli.orchestrator.events import (
     events_from_table,
@@ -13,7 +15,6 @@ from decube.cli.orchestrator.events import (
 )
 from decube.cli.orchestrator.get import TargetReader
 from decube.cli.orchestrator.options import Cluster, Selector, Session, Targets, parse_targets
-from decube.cli.parsing.declarations import App
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import as_yaml, print_line, print_list
 from decube.kit.errors import Denied
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.resource import Object
     from decube.client.kubernetes.tables import ObjectTable
 
-app = App(name="describe")
+app = App(name="describe", version_flags=[])
 _HIDDEN: Final = ("managedFields", "resourceVersion", "uid", "generation", "generateName")
 
 

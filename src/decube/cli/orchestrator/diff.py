@@ -4,6 +4,8 @@ import difflib
 import json
 from typing import TYPE_CHECKING, Final
 
+from cyclopts import App
+
 from decube.cli.options import Output
 from decube.cli.orchestrator.apply import (
     comparable_json,
@@ -15,7 +17,6 @@ from decube.cli.orchestrator.job_definitions import bind_jobs, definition_of
 from decube.cli.orchestrator.manifest_scalars import settle_scalars
 from decube.cli.orchestrator.manifests import Files, Recursive, read_definitions, resolve_manifests
 from decube.cli.orchestrator.options import Cluster, Session
-from decube.cli.parsing.declarations import App
 from decube.cli.terminal.diffs import color_diff_line
 from decube.cli.terminal.output import as_yaml, print_line, print_list
 from decube.kit.errors import DecubeError
@@ -23,7 +24,7 @@ from decube.kit.errors import DecubeError
 if TYPE_CHECKING:
     from decube.client.kubernetes.resource import Object
 
-app = App(name="diff")
+app = App(name="diff", version_flags=[])
 DIFFERENT: Final = 1
 
 

@@ -7,6 +7,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Final, cast
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import Output
 from decube.cli.orchestrator.options import (
     STRATEGIC_MERGE_PATCH,
@@ -21,7 +23,6 @@ from decube.cli.orchestrator.wait import (
     deletion_condition,
     wait_for_conditions,
 )
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import Conflict, Exhausted, Internal, Invalid, NotFound, Unavailable
@@ -32,7 +33,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.reconnection import Reconnector
     from decube.kube.api import Pod
 
-app = App(name="drain")
+app = App(name="drain", version_flags=[])
 _TIMEOUT_S: Final = 600.0
 _RETRY_S: Final = 5.0
 _NAMES_MAX: Final = 5

@@ -3,9 +3,10 @@
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import Output
 from decube.cli.orchestrator.options import AllNamespaces, Cluster, Session, parse_one_target
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_list
 from decube.cli.terminal.table import print_table
@@ -15,7 +16,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.resource import Object
     from decube.client.kubernetes.tables import ObjectTable
 
-app = App(name="events")
+app = App(name="events", version_flags=[])
 
 
 @app.default

@@ -5,6 +5,8 @@ import sys
 from contextlib import nullcontext
 from typing import Annotated
 
+from cyclopts import App, Parameter
+
 from decube.cli.orchestrator.options import Cluster, Session
 from decube.cli.orchestrator.pod_selection import (
     ContainerName,
@@ -13,13 +15,13 @@ from decube.cli.orchestrator.pod_selection import (
     select_container,
     select_pods,
 )
-from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.interactive import raw_terminal, read_input_chunks, watch_terminal_size
 from decube.cli.terminal.output import write_bytes
 from decube.kit.errors import Invalid
 
-app = App(name="exec")
+app = App(name="exec", version_flags=[])
 
 
 @app.default
@@ -27,7 +29,7 @@ def execute(
     pod: PodReference,
     /,
     *command: Annotated[
-        str, Parameter(help="The command and its arguments, after --.", allow_empty=True)
+        str, Parameter(help="The command and its arguments, after --."), ALLOW_EMPTY
     ],
     container: ContainerName = "",
     stdin: Annotated[

@@ -5,6 +5,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Annotated, TypeVar
 
+from cyclopts import App, Parameter
+
 from decube.cli.orchestrator.options import (
     AllNamespaces,
     Cluster,
@@ -16,7 +18,7 @@ from decube.cli.orchestrator.options import (
     parse_targets,
 )
 from decube.cli.other_meanings import add_pointer, join_hints, pointer_for_resource
-from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.terminal.errors import report, report_error
 from decube.cli.terminal.output import print_line, print_object, print_stream_item
 from decube.cli.terminal.table import Columns, StreamedTable, print_table
@@ -27,7 +29,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.resource import Object
     from decube.client.kubernetes.tables import ObjectTable, Row
 
-app = App(name="get")
+app = App(name="get", version_flags=[])
 T = TypeVar("T")
 EventPrinter = Callable[[str, "Row"], None]
 
@@ -38,7 +40,7 @@ def get(
     all_namespaces: AllNamespaces = False,
     selector: Selector = "",
     field_selector: Annotated[
-        str, Parameter(help="By field: status.phase=Running.", allow_empty=True)
+        str, Parameter(help="By field: status.phase=Running."), ALLOW_EMPTY
     ] = "",
     show_labels: Annotated[bool, Parameter(negative=(), help="Add a column with labels.")] = False,
     watch: Annotated[

@@ -4,10 +4,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Annotated, Final, Literal, NamedTuple
 from urllib.parse import urlencode
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import OUTPUT
 from decube.cli.orchestrator.history_output import print_changes, print_entry, print_extent
 from decube.cli.orchestrator.options import Cluster, Session, parse_one_target
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import Invalid, NotFound
@@ -15,7 +16,7 @@ from decube.kit.errors import Invalid, NotFound
 if TYPE_CHECKING:
     from decube.client.kubernetes.resource import Object
 
-app = App(name="history")
+app = App(name="history", version_flags=[])
 _PREFIX: Final = "/decube/v1/history"
 _FIELD_MANAGER: Final = "decube-revert"
 _PAGES_MAX: Final = 1000

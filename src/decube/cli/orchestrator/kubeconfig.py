@@ -6,6 +6,8 @@ import sys
 from pathlib import Path
 from typing import Annotated
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import Output, Server
 from decube.cli.orchestrator.connection import (
     ADMINISTRATOR,
@@ -13,7 +15,6 @@ from decube.cli.orchestrator.connection import (
     connect,
     find_kubeconfig_in_data_dir,
 )
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.output import print_line, print_object
 from decube.client.kubernetes.kubeconfig_file import encode_pem_data, kubeconfig_of
 from decube.client.routes import KUBERNETES_MOUNT
@@ -22,7 +23,7 @@ from decube.client.tokens import user_kubeconfig_file
 from decube.kit.errors import AlreadyExists, Invalid
 from decube.kit.files import write_private_file
 
-app = App(name="kubeconfig")
+app = App(name="kubeconfig", version_flags=[])
 
 
 @app.default

@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
+from cyclopts import App, Parameter
+
 from decube.cli.orchestrator.options import Cluster, Selector, Session
 from decube.cli.orchestrator.pod_selection import (
     ContainerName,
@@ -15,7 +17,7 @@ from decube.cli.orchestrator.pod_selection import (
     select_container,
     select_pods,
 )
-from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.terminal.errors import report, report_error
 from decube.cli.terminal.log_printer import LogPrinter
 from decube.kit.durations import parse_duration
@@ -27,7 +29,7 @@ if TYPE_CHECKING:
 
     from decube.kube.api import Pod
 
-app = App(name="logs")
+app = App(name="logs", version_flags=[])
 _SELECTOR_TAIL_LINES: Final = 10
 _LINE_BYTES_MAX: Final = 1 << 20
 
@@ -48,10 +50,10 @@ class LogOptions:
         Parameter(help="Only this number of last lines; -1 is all. With --selector, 10."),
     ] = None
     since: Annotated[
-        str, Parameter(help="Only newer lines than this, like 90s or 2h.", allow_empty=True)
+        str, Parameter(help="Only newer lines than this, like 90s or 2h."), ALLOW_EMPTY
     ] = ""
     since_time: Annotated[
-        str, Parameter(help="Only lines after a time, like 2026-01-31T12:00:00Z.", allow_empty=True)
+        str, Parameter(help="Only lines after a time, like 2026-01-31T12:00:00Z."), ALLOW_EMPTY
     ] = ""
     timestamps: Annotated[bool, Parameter(help="Start each line with its time.")] = False
     prefix: Annotated[bool, Parameter(help="Start each line with its pod and container.")] = False

@@ -4,8 +4,9 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
+from cyclopts import Parameter
+
 from decube.cli.jobs.job_files import JobFromFile, is_job_document, parse_jobs
-from decube.cli.parsing.declarations import Parameter
 from decube.cli.terminal.inputs import InputFile
 from decube.kit.errors import Invalid
 

@@ -10,9 +10,11 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal, NamedTuple, TypeVar
 
+from cyclopts import Parameter
+
 from decube.cli.options import OUTPUT, TIMEOUT_DEFAULT, Address, Credentials, Server, Timeout
 from decube.cli.orchestrator.connection import NO_ORCHESTRATOR_HINT, find_client_config
-from decube.cli.parsing.declarations import Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.client.rest import DEFAULT_ADDRESS
 from decube.kit.errors import Invalid, Unavailable
 
@@ -26,9 +28,8 @@ STRATEGIC_MERGE_PATCH = "application/strategic-merge-patch+json"
 WideOutput = Annotated[Literal["table", "wide", "json", "yaml", "name"], OUTPUT]
 Selector = Annotated[
     str,
-    Parameter(
-        name=["--selector", "-l"], help="By label: app=web,tier in (a,b),!old.", allow_empty=True
-    ),
+    Parameter(name=["--selector", "-l"], help="By label: app=web,tier in (a,b),!old."),
+    ALLOW_EMPTY,
 ]
 AllNamespaces = Annotated[
     bool,
@@ -90,9 +91,8 @@ class _ClusterOptions(Credentials):
 
     namespace: Annotated[
         str,
-        Parameter(
-            name=["--namespace", "-n"], help="The namespace; usually default.", allow_empty=True
-        ),
+        Parameter(name=["--namespace", "-n"], help="The namespace; usually default."),
+        ALLOW_EMPTY,
     ] = ""
     kubeconfig: Annotated[
         Path | None,

@@ -2,8 +2,10 @@
 
 from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
+from cyclopts import Parameter
+
 from decube.cli.orchestrator.options import Session, parse_targets
-from decube.cli.parsing.declarations import Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.terminal.errors import report
 from decube.kit.errors import Invalid, NotFound
 
@@ -16,9 +18,8 @@ PodReference = Annotated[
 ]
 ContainerName = Annotated[
     str,
-    Parameter(
-        name=["--container", "-c"], help="The container; by default the first.", allow_empty=True
-    ),
+    Parameter(name=["--container", "-c"], help="The container; by default the first."),
+    ALLOW_EMPTY,
 ]
 _DEFAULT_CONTAINER_ANNOTATION: Final = "kubectl.kubernetes.io/default-container"
 

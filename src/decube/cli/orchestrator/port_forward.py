@@ -9,10 +9,11 @@ from contextlib import ExitStack, asynccontextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import ObjectOutput
 from decube.cli.orchestrator.options import Cluster, Session
 from decube.cli.orchestrator.pod_selection import PodReference, require_running, select_pods
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import as_json, print_line, print_object
 from decube.cli.terminal.table import escape_controls
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.resource import Object
     from decube.kube.api import Pod
 
-app = App(name="port-forward")
+app = App(name="port-forward", version_flags=[])
 _MAPPING: Final = re.compile(r"(?:(?P<local>[0-9]{0,5}):)?(?P<remote>[a-z0-9][a-z0-9-]{0,62})")
 _BACKLOG: Final = 1024
 _POD_CHECK_INTERVAL_S: Final = 2.0

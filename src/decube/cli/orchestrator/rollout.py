@@ -4,6 +4,8 @@ from collections.abc import AsyncIterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import Output
 from decube.cli.orchestrator.options import (
     STRATEGIC_MERGE_PATCH,
@@ -14,7 +16,6 @@ from decube.cli.orchestrator.options import (
     parse_named_targets,
 )
 from decube.cli.orchestrator.wait import ObjectRef, WaitCondition, wait_for_conditions
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_list, print_object
 from decube.cli.terminal.table import print_table
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.resource import Object
     from decube.kube.api import PodTemplateSpec
 
-app = App(name="rollout", help="Watch, restart and undo rollouts.")
+app = App(name="rollout", help="Watch, restart and undo rollouts.", version_flags=[])
 _TIMEOUT_S: Final = 600.0
 _HISTORY_HINT: Final = "`decube rollout history` shows the revisions"
 _KINDS: Final = ("Deployment", "DaemonSet", "StatefulSet")

@@ -4,17 +4,19 @@ import re
 import sys
 from typing import TYPE_CHECKING, Annotated, Final
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import Output
 from decube.cli.orchestrator.apply import FIELD_MANAGER
 from decube.cli.orchestrator.options import Cluster, Session
-from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
     from decube.kube.api import Container, Deployment, EnvVar, Pod, Service
 
-app = App(name="run")
+app = App(name="run", version_flags=[])
 _NAME_MAX: Final = 63
 
 
@@ -24,11 +26,8 @@ def run(
     /,
     *command: Annotated[
         str,
-        Parameter(
-            help="Arguments of the container, after --.",
-            allow_empty=True,
-            allow_leading_hyphen=True,
-        ),
+        Parameter(help="Arguments of the container, after --.", allow_leading_hyphen=True),
+        ALLOW_EMPTY,
     ],
     name: Annotated[str, Parameter(help="The name; by default that of the image.")] = "",
     image_option: Annotated[

@@ -2,14 +2,15 @@
 
 from typing import Annotated
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import Output
 from decube.cli.orchestrator.options import Cluster, Session, Targets, parse_named_targets
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report_error
 from decube.cli.terminal.output import print_line, print_list
 from decube.kit.errors import DecubeError, Invalid
 
-app = App(name="scale")
+app = App(name="scale", version_flags=[])
 
 
 @app.default

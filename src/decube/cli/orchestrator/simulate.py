@@ -11,12 +11,13 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import Output, Server
 from decube.cli.orchestrator.apply import apply_manifest
 from decube.cli.orchestrator.connection import find_client_config
 from decube.cli.orchestrator.manifest_scalars import settle_scalars
 from decube.cli.orchestrator.manifests import Files, Recursive, read_objects, resolve_manifests
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.output import log_to_stderr, print_line, print_object
 from decube.cli.terminal.progress import progress_bar, sleep_between_polls
 from decube.cli.terminal.table import print_table
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
     from decube.agent.simulation.capacity_planning import SimulationResult
     from decube.agent.simulation.nodes import SimulatedNodeTemplate
 
-app = App(name="simulate", help="Try the orchestrator without machines.")
+app = App(name="simulate", help="Try the orchestrator without machines.", version_flags=[])
 _ANY_PORT: Final = "127.0.0.1:0"
 _SETTINGS: Final = (
     f"orchestrator.address={_ANY_PORT}",

@@ -3,15 +3,16 @@
 from collections.abc import Iterable, Mapping
 from typing import Annotated, Any, Final, Literal, NamedTuple
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import Output, Server
 from decube.cli.orchestrator.options import AllNamespaces, Cluster, Selector, Session
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_list, print_object
 from decube.cli.terminal.table import print_table
 from decube.kit.errors import NotFound, Unimplemented
 
-app = App(name="top")
+app = App(name="top", version_flags=[])
 SortBy = Literal["name", "cpu", "memory"]
 Sorting = Annotated[SortBy, Parameter(help="The order; the highest usage is first.")]
 Metrics = Mapping[str, Any]

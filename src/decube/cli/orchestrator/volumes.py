@@ -3,9 +3,10 @@
 from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import Output
 from decube.cli.orchestrator.options import Cluster, Session
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.output import print_line, print_list, print_object
 from decube.cli.terminal.table import print_table
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
 
 Name = Annotated[str, Parameter(help="The volume, as `decube volumes list` shows it.")]
 OnNode = Annotated[str, Parameter(help="The node, if several have a directory with this name.")]
-app = App(name="volumes", help="Manage the volumes on the disks of nodes.")
+app = App(name="volumes", help="Manage the volumes on the disks of nodes.", version_flags=[])
 
 
 @app.command(name="list")

@@ -6,6 +6,8 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import Output
 from decube.cli.orchestrator.options import (
     Selector,
@@ -14,7 +16,6 @@ from decube.cli.orchestrator.options import (
     WaitingCluster,
     parse_targets,
 )
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_list
 from decube.cli.terminal.progress import progress_bar
@@ -24,7 +25,7 @@ from decube.kit.errors import Invalid, NotFound, Unavailable
 if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ApiResource
 
-app = App(name="wait")
+app = App(name="wait", version_flags=[])
 _TIMEOUT_S: Final = 30.0
 _VALUE_WIDTH_MAX: Final = 200
 _STEP: Final = re.compile(r"\.([\w-]+)|\[(\d+)\]")

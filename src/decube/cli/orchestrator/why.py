@@ -2,9 +2,10 @@
 
 from typing import TYPE_CHECKING, Final
 
+from cyclopts import App
+
 from decube.cli.options import Output
 from decube.cli.orchestrator.options import Cluster, Session, Targets, parse_one_target
-from decube.cli.parsing.declarations import App
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import escape_controls
 
@@ -13,7 +14,7 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.resource import Object
 
-app = App(name="why")
+app = App(name="why", version_flags=[])
 _PATH: Final = "/decube/v1/why"
 _EXIT_UNHEALTHY: Final = 7
 _EXIT_DENIED: Final = 11

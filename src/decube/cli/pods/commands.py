@@ -2,9 +2,10 @@
 
 from typing import Annotated
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import Consistency, Output, Server
 from decube.cli.other_meanings import report_empty_list
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.pods.apply import apply
 from decube.cli.pods.delete import delete
 from decube.cli.pods.file import PodFromFile, read_pods, validate_pod
@@ -31,6 +32,7 @@ app = App(
 This API needs no orchestrator, and starts no containers. For applications, use
 `decube run`, `decube apply` and `decube get pods`.
 """,
+    version_flags=[],
 )
 
 _UPDATE_TRIES_MAX = 5

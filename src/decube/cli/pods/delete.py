@@ -2,8 +2,9 @@
 
 from typing import Annotated, Final, Literal
 
+from cyclopts import Parameter
+
 from decube.cli.options import Output, Server
-from decube.cli.parsing.declarations import Parameter
 from decube.cli.pods.options import PodSelection
 from decube.cli.pods.output import POD, Pod
 from decube.cli.resources import read_all_pages

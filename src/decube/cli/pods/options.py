@@ -5,7 +5,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated
 
-from decube.cli.parsing.declarations import Parameter
+from cyclopts import Parameter
+
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.pods.output import Pod
 from decube.kit.errors import Invalid
 
@@ -31,7 +33,8 @@ class NamespaceOption:
 
     namespace: Annotated[
         str,
-        Parameter(name=["--namespace", "-n"], help="The namespace of the pod.", allow_empty=True),
+        Parameter(name=["--namespace", "-n"], help="The namespace of the pod."),
+        ALLOW_EMPTY,
     ] = "default"
 
 
@@ -42,7 +45,8 @@ class PodSelection:
 
     namespace: Annotated[
         str,
-        Parameter(name=["--namespace", "-n"], help="The namespace of the pods.", allow_empty=True),
+        Parameter(name=["--namespace", "-n"], help="The namespace of the pods."),
+        ALLOW_EMPTY,
     ] = "default"
     all_namespaces: Annotated[
         bool,
@@ -54,11 +58,8 @@ class PodSelection:
     ] = False
     selector: Annotated[
         str,
-        Parameter(
-            name=["--selector", "-l"],
-            help="By label: app=web,tier in (a,b),!old.",
-            allow_empty=True,
-        ),
+        Parameter(name=["--selector", "-l"], help="By label: app=web,tier in (a,b),!old."),
+        ALLOW_EMPTY,
     ] = ""
 
     def query(self) -> dict[str, str]:
@@ -73,11 +74,11 @@ class PodFields:
     """Options that set fields of a pod. Other fields stay as they are."""
 
     status: Annotated[
-        str | None, Parameter(help="The status, for example running.", allow_empty=True)
+        str | None, Parameter(help="The status, for example running."), ALLOW_EMPTY
     ] = None
-    node_name: Annotated[
-        str | None, Parameter(help="The node that runs the pod.", allow_empty=True)
-    ] = None
+    node_name: Annotated[str | None, Parameter(help="The node that runs the pod."), ALLOW_EMPTY] = (
+        None
+    )
     label: Annotated[
         tuple[str, ...],
         Parameter(

@@ -12,8 +12,9 @@ import threading
 from collections.abc import Iterator
 from typing import Annotated, Final, Literal
 
+from cyclopts import Parameter
+
 from decube.cli.options import Output, Server
-from decube.cli.parsing.declarations import Parameter
 from decube.cli.pods.options import PodSelection
 from decube.cli.pods.output import Pod, pod_table_cells
 from decube.cli.terminal.errors import report

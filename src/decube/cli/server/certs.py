@@ -13,8 +13,10 @@ from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, cast
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import ObjectOutput
-from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY, parsed_by
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import print_table
 from decube.client.tls import insecure_tls_context
@@ -34,12 +36,12 @@ if TYPE_CHECKING:
     from decube.kit.crypto.certificates import CertificateInfo
 
 
-app = App(name="certs", help="Create and inspect certificates for TLS.")
+app = App(name="certs", help="Create and inspect certificates for TLS.", version_flags=[])
 CA_NAME = "ca"
 _YEAR = Duration.of_seconds(365 * 86_400)
 _TEN_YEARS = Duration.of_seconds(3650 * 86_400)
 Directory = Annotated[
-    Path, Parameter(name="--dir", help="The directory of NAME.pem and NAME.key.", allow_empty=True)
+    Path, Parameter(name="--dir", help="The directory of NAME.pem and NAME.key."), ALLOW_EMPTY
 ]
 Force = Annotated[bool, Parameter(help="Replace existing files.", negative=())]
 _NAME_LENGTH_MAX = 64  # the standard's limit for a common name
@@ -64,9 +66,9 @@ def _parse_days(text: str) -> Duration:
 
 ValidFor = Annotated[
     Duration,
+    parsed_by(_parse_days),
     Parameter(
         name="--valid-for",
-        converter=_parse_days,
         help="The time until it expires: 365d, 12h.",
         show_default=False,
     ),

@@ -9,8 +9,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import ConfigFile, ObjectOutput
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.server.start import load_settings
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object, write_bytes
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
 app = App(
     name="cluster-secret",
     help="Save, show and rotate the one secret that restores and other servers need.",
+    version_flags=[],
 )
 
 _SAVE_HINT: Final = "`decube cluster-secret save FILE` adds it to the copy that you keep"

@@ -4,8 +4,9 @@ import json
 from pathlib import Path
 from typing import Annotated
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import Assignments, ConfigFile, ObjectOutput
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.server.start import StartupOptions
 from decube.cli.terminal.output import print_object
 from decube.cli.terminal.table import print_table
@@ -15,7 +16,7 @@ from decube.config.sections.snapshot import SnapshotSettings
 from decube.config.settings import Settings
 from decube.config.warnings import collect_config_warnings
 
-app = App(name="config", help="Show, check and explain the settings.")
+app = App(name="config", help="Show, check and explain the settings.", version_flags=[])
 
 
 @app.command

@@ -5,14 +5,15 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Final, Literal
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import ConfigFile, Credentials, ObjectOutput, Server
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.server_selection import installed_settings
 from decube.cli.terminal.output import print_object
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.kit.errors import DecubeError, Invalid
 
-app = App(name="health")
+app = App(name="health", version_flags=[])
 _DIRECTORY_OF_A_CLONE: Final = Path(".decube")
 """Where `make up` keeps its data."""
 

@@ -4,14 +4,15 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Annotated, Any
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import Output, Server
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.cli.terminal.table import Columns, print_table
 from decube.model.timestamps import rfc3339
 
-app = App(name="replication", help="Show and change which server is the primary.")
+app = App(name="replication", help="Show and change which server is the primary.", version_flags=[])
 
 Force = Annotated[
     bool, Parameter(negative=(), help="Promote a standby that lacks data, which is then lost.")

@@ -2,13 +2,14 @@
 
 from typing import Annotated, Literal
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import Output, Server
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.server.status_parts import read_etcd_outage, read_parts
 from decube.cli.terminal.output import print_object
 from decube.cli.terminal.table import print_table
 
-app = App(name="status")
+app = App(name="status", version_flags=[])
 
 _ROWS = (
     ("version", "version"),

@@ -3,10 +3,12 @@
 from pathlib import Path
 from typing import Annotated, Literal
 
-from decube.cli.options import Assignments, ConfigFile
-from decube.cli.parsing.declarations import App, Parameter
+from cyclopts import App, Parameter
 
-app = App(name="up")
+from decube.cli.options import Assignments, ConfigFile
+from decube.cli.parsing.values import ALLOW_EMPTY
+
+app = App(name="up", version_flags=[])
 
 
 @app.default
@@ -37,9 +39,9 @@ def up(
         str | None,
         Parameter(
             help="Start without a cluster secret that is lost for good, by the id that a failed "
-            "start names. Deletes the values that it encrypts, and logs each one.",
-            allow_empty=True,
+            "start names. Deletes the values that it encrypts, and logs each one."
         ),
+        ALLOW_EMPTY,
     ] = None,
     assignments: Assignments = (),
 ) -> int:

@@ -1,11 +1,12 @@
 """`decube version`."""
 
+from cyclopts import App
+
 from decube.cli.options import Output
-from decube.cli.parsing.declarations import App
 from decube.cli.terminal.output import print_object
 from decube.kit.version import product_version
 
-app = App(name="version")
+app = App(name="version", version_flags=[])
 
 
 @app.default

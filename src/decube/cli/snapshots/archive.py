@@ -7,8 +7,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Any, BinaryIO, Final
 
+from cyclopts import Parameter
+
 from decube.cli.options import TIMEOUT_DEFAULT, Output, Server
-from decube.cli.parsing.declarations import Parameter
 from decube.cli.snapshots.output import SNAPSHOT
 from decube.cli.terminal.errors import translate_file_error
 from decube.cli.terminal.output import OutputFormat, print_line, print_object

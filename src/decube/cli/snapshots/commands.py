@@ -3,8 +3,10 @@
 from functools import partial
 from typing import Annotated
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import Metadata, Output, Server, parse_metadata_options
-from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.resources import read_all_pages
 from decube.cli.snapshots.archive import download, upload
 from decube.cli.snapshots.output import (
@@ -21,14 +23,14 @@ from decube.cli.terminal.table import print_table
 from decube.client.routes import SNAPSHOTS
 from decube.kit.errors import Damaged, Denied
 
-app = App(name="snapshots", help="Create, check and restore snapshots.")
+app = App(name="snapshots", help="Create, check and restore snapshots.", version_flags=[])
 
 _DUMP = {True: "checked", False: "not checked: the server does not have the key"}
 
 
 @app.command
 def create(
-    name: Annotated[str, Parameter(allow_empty=True)] = "",
+    name: Annotated[str, ALLOW_EMPTY] = "",
     /,
     *,
     metadata: Metadata = (),

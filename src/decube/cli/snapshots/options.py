@@ -4,7 +4,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Final
 
-from decube.cli.parsing.declarations import Parameter
+from cyclopts import Parameter
+
+from decube.cli.parsing.values import ALLOW_EMPTY
 
 _GROUP: Final = "Without a server"
 
@@ -71,8 +73,8 @@ class OfflineOptions:
             help="Restore without a secret that is lost for good, by the id that a failed restore "
             "names. Leaves out the values that it encrypts, and lists them.",
             group=_GROUP,
-            allow_empty=True,
         ),
+        ALLOW_EMPTY,
     ] = ""
     to_revision: Annotated[
         int | None,

@@ -3,8 +3,9 @@
 from dataclasses import fields, replace
 from typing import Annotated, Any, Final
 
+from cyclopts import Parameter
+
 from decube.cli.options import Output, Server
-from decube.cli.parsing.declarations import Parameter
 from decube.cli.snapshots.options import OfflineOptions
 from decube.cli.snapshots.output import (
     SNAPSHOT,

@@ -5,8 +5,9 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, NamedTuple
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import OUTPUT, ConfigFile, Credentials, ObjectOutput
-from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 # The first bytes of each file of a store, in all versions (docs/internals/store-format.md).
 _MAGIC: Final = b"DECUBE"
 
-app = App(name="store", help="Read and repair a store without a server.")
+app = App(name="store", help="Read and repair a store without a server.", version_flags=[])
 
 
 @app.command(name="dump-log")

@@ -3,10 +3,12 @@
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
+from cyclopts import App, Parameter
+
 from decube.cli.options import Output
 from decube.cli.orchestrator.apply import DryRun
 from decube.cli.orchestrator.options import Cluster, Session
-from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.teams.limits import NAME, Limits
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_list, print_object
@@ -16,7 +18,7 @@ from decube.kit.errors import Invalid
 if TYPE_CHECKING:
     from decube.cli.teams.objects import TeamChange, TeamObject
 
-app = App(name="teams", help="Give teams namespaces with limits of their own.")
+app = App(name="teams", help="Give teams namespaces with limits of their own.", version_flags=[])
 _COLUMNS: Final = {
     "PODS": "pods",
     "CPU": "requests.cpu",
@@ -28,10 +30,7 @@ _WARNINGS_MAX: Final = 20
 
 
 def _repeated(text: str, group: str) -> Parameter:
-    allow_empty = group == "Rules"  # It empties the list.
-    return Parameter(
-        help=f"{text}; can be repeated.", negative=(), allow_empty=allow_empty, group=group
-    )
+    return Parameter(help=f"{text}; can be repeated.", negative=(), group=group)
 
 
 @app.command
@@ -46,20 +45,28 @@ def apply(
         Parameter(help="The role of --user and --group.", group="Members"),
     ] = "admin",
     host: Annotated[
-        tuple[str, ...], _repeated("A host of its Ingresses, or *.DOMAIN for all below", "Rules")
+        tuple[str, ...],
+        _repeated("A host of its Ingresses, or *.DOMAIN for all below", "Rules"),
+        ALLOW_EMPTY,
     ] = (),
     pod_security: Annotated[
         Literal["baseline", "restricted"] | None,
         Parameter(help="The Pod Security Standard; at first baseline.", group="Rules"),
     ] = None,
     toleration: Annotated[
-        tuple[str, ...], _repeated("The key of a taint that its pods may tolerate", "Rules")
+        tuple[str, ...],
+        _repeated("The key of a taint that its pods may tolerate", "Rules"),
+        ALLOW_EMPTY,
     ] = (),
     priority_class: Annotated[
-        tuple[str, ...], _repeated("A class above the default that its pods may have", "Rules")
+        tuple[str, ...],
+        _repeated("A class above the default that its pods may have", "Rules"),
+        ALLOW_EMPTY,
     ] = (),
     ingress_annotation: Annotated[
-        tuple[str, ...], _repeated("An ingress controller's annotation to allow", "Rules")
+        tuple[str, ...],
+        _repeated("An ingress controller's annotation to allow", "Rules"),
+        ALLOW_EMPTY,
     ] = (),
     limits: Limits = Limits(),
     dry_run: DryRun = False,

@@ -4,7 +4,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
-from decube.cli.parsing.declarations import Parameter
+from cyclopts import Parameter
+
 from decube.kit.errors import Invalid
 
 NAME: Final = "team"

@@ -11,7 +11,8 @@ import signal
 import sys
 from typing import Annotated, TextIO
 
-from decube.cli.parsing.declarations import Parameter
+from cyclopts import Parameter
+
 from decube.kit.errors import Invalid
 
 Yes = Annotated[bool, Parameter(name=["--yes", "-y"], negative=(), help="Do not ask.")]

@@ -5,16 +5,18 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
+from cyclopts import Token
 from tests.support.cli import InnerCli
 
 from decube.cli.command_list import app
-from decube.cli.parsing.signature import Argument, read_arguments
+from decube.cli.parsing.groups import subcommands
+from decube.cli.parsing.values import allows_empty
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from decube.cli.parsing.declarations import App
+    from cyclopts import App, Argument
 
 # An argument of all commands that have it, or a command and its argument.
 ACCEPTED = {
@@ -54,15 +56,16 @@ NOT_IN_ALL_NAMESPACES = {"access grant --namespace", "access revoke --namespace"
 
 def arguments_below(group: App, path: str = "") -> Iterator[tuple[str, Argument]]:
     if group.default_command is not None:
-        for argument in read_arguments(group.default_command):
-            yield path + argument.names[0], argument
-    for name in group.subcommands:
+        for argument in group.assemble_argument_collection():
+            if not argument.children:
+                yield path + argument.name, argument
+    for name in subcommands(group):
         yield from arguments_below(group[name], f"{path}{name} ")
 
 
 def converts_empty(argument: Argument) -> bool:
     try:
-        argument.settings["converter"]("")
+        argument.parameter.converter(argument.hint, [Token()])
     except ValueError:
         return False
     return True
@@ -72,12 +75,12 @@ def test_only_the_listed_arguments_accept_an_empty_value() -> None:
     listed = {name for names in ACCEPTED.values() for name in names}
     used = set()
     for name, argument in arguments_below(app):
-        if argument.value_type in (bool, int, float) or argument.choices:
+        if argument.hint in (bool, int, float, int | None) or argument.get_choices():
             continue
-        entries = set() if name in NOT_IN_ALL_NAMESPACES else listed & {name, argument.names[0]}
+        entries = set() if name in NOT_IN_ALL_NAMESPACES else listed & {name, argument.name}
         used |= entries
-        has_converter = "converter" in argument.settings
-        is_accepted = converts_empty(argument) if has_converter else argument.allows_empty
+        has_converter = argument.parameter.converter is not None
+        is_accepted = converts_empty(argument) if has_converter else allows_empty(argument)
         assert is_accepted == bool(entries), name
     assert used == listed
 
@@ -90,9 +93,13 @@ def test_a_list_of_empty_endpoints_selects_no_other_store(endpoints: str, tmp_pa
     assert (done.returncode, "names no endpoint" in done.stderr) == (2, True), done.stderr
 
 
-@pytest.mark.parametrize("options", [(), ("--pod-mtu=0x1",)], ids=["own parser", "cyclopts"])
-def test_an_empty_variable_is_absent(options: tuple[str, ...]) -> None:
+def test_an_empty_variable_is_absent() -> None:
     """The variables of the agent were missing in a list, so that it did not start."""
-    variables = {arg.settings.get("env_var") for _, arg in arguments_below(app["agent"])} - {None}
-    done = InnerCli(dict.fromkeys(variables, ""))("agent", "--shutdown-grace-period=x", *options)
+    variables = {name for _, arg in arguments_below(app["agent"]) for name in arg.parameter.env_var}
+    done = InnerCli(dict.fromkeys(variables, ""))("agent", "--shutdown-grace-period=x")
     assert (done.returncode, '"x"' in done.stderr) == (2, True), done.stderr
+
+
+def test_an_option_that_may_be_empty_is_named_if_it_is_not_utf8() -> None:
+    done = InnerCli()("apply", "-n", "\udcff")
+    assert (done.returncode, "--namespace is not UTF-8" in done.stderr) == (2, True), done.stderr

@@ -9,14 +9,13 @@ from tests.support.cli import Cli, InnerCli
 
 from decube.cli.command_list import app
 from decube.cli.executor.start import parse_simple_options
-from decube.cli.parsing.cyclopts_app import to_cyclopts
 
 
 @pytest.mark.parametrize(
     "typed",
     [
         "get pods --kubeconfig ~no-user/x",
-        "get pods --watch=no --kubeconfig ~no-user/x",  # parsed by cyclopts
+        "get pods --watch=no --kubeconfig ~no-user/x",
         "KUBECONFIG get pods",
         "snapshots restore --from-etcd ~no-user/x --data-dir ~no-user/y --yes",
     ],
@@ -52,15 +51,12 @@ def test_the_home_directory_is_expanded_in_a_configuration_file(
     assert (done.returncode, f"{tmp_path}/a.yaml" in done.stderr) == (2, True), done.stderr
 
 
-@pytest.mark.parametrize("options", [(), ("--recursive=no",)], ids=["own parser", "cyclopts"])
-def test_a_directory_can_be_called_tilde(
-    options: tuple[str, ...], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_directory_can_be_called_tilde(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """`./~/a.yaml` was read from the home directory."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("HOME", str(tmp_path / "home"))
-    assert f"{tmp_path}/~/a.yaml" in InnerCli()("apply", *options, "-f", "./~/a.yaml").stderr
-    assert f"{tmp_path}/home/a.yaml" in InnerCli()("apply", *options, "-f", "~/a.yaml").stderr
+    assert f"{tmp_path}/~/a.yaml" in InnerCli()("apply", "-f", "./~/a.yaml").stderr
+    assert f"{tmp_path}/home/a.yaml" in InnerCli()("apply", "-f", "~/a.yaml").stderr
 
 
 @pytest.mark.parametrize(
@@ -114,5 +110,5 @@ def test_other_empty_values_are_accepted(
     typed: tuple[str, ...], name: str, expected: object
 ) -> None:
     """Scripts broke that name the current directory so, or pass an option that is not used."""
-    _, bound, _ = to_cyclopts(app, typed).parse_args(typed, exit_on_error=False)
+    _, bound, _ = app.parse_args(typed, exit_on_error=False)
     assert bound.arguments[name] == expected
