@@ -5,9 +5,7 @@ from __future__ import annotations
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
-from prometheus_client import Gauge
-
-from decube.kit.metrics import CounterVector, HistogramVector
+from prometheus_client import Counter, Gauge, Histogram
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -28,16 +26,18 @@ class RequestMetrics:
 
     def __init__(self, clock: Clock) -> None:
         self._monotonic_s = clock.monotonic_s
-        self._requests = CounterVector(
+        self._requests = Counter(
             "apiserver_request",
             "Completed requests for objects of the Kubernetes API",
             (*_LABELS, "code"),
+            registry=None,
         )
-        self._durations = HistogramVector(
+        self._durations = Histogram(
             "apiserver_request_duration_seconds",
             "Time from a request to the end of its response, watches left out",
             _LABELS,
-            _BUCKETS_S,
+            buckets=_BUCKETS_S,
+            registry=None,
         )
         self._watches = Gauge(
             "apiserver_longrunning_requests",
@@ -45,6 +45,8 @@ class RequestMetrics:
             _LABELS,
             registry=None,
         )
+        self._counters: dict[tuple[tuple[str, ...], int], Counter] = {}
+        """The series of `_requests` by their other labels and their code."""
 
     def register_with(self, registry: CollectorRegistry) -> None:
         """Register the metrics with a Prometheus registry."""
@@ -54,17 +56,17 @@ class RequestMetrics:
     def drop_series_of_deleted_kinds(self, catalogue: KindCatalogue) -> None:
         """Drop the series of CRDs that are gone, which would enlarge every later scrape."""
         served = {(kind.group, kind.version, kind.resource) for kind in catalogue}
-        for values in [values for values in self._requests.series if values[1:4] not in served]:
-            labels = values[: len(_LABELS)]
-            del self._requests.series[values]
-            self._durations.series.pop(labels, None)
+        for labels, status in [key for key in self._counters if key[0][1:4] not in served]:
+            del self._counters[labels, status]
+            self._requests.remove(*labels, status)
+            self._durations.remove(*labels)
             self._watches.remove(*labels)
 
     def record_request(self, target: ResourceRequest, status: int, started_s: float) -> None:
         """Record the status code and duration of a finished API request in the metrics."""
         labels = _request_metric_labels(target)
-        self._requests.series[(*labels, status)] += 1
-        self._durations.series[labels].observe(self._monotonic_s() - started_s)
+        self._count(labels, status)
+        self._durations.labels(*labels).observe(self._monotonic_s() - started_s)
 
     @contextmanager
     def track_streamed_request(
@@ -72,13 +74,18 @@ class RequestMetrics:
     ) -> Iterator[None]:
         """Record a streamed API request, such as a watch, in the metrics during a `with` block."""
         labels = _request_metric_labels(target)
-        self._requests.series[(*labels, status)] += 1
+        self._count(labels, status)
         if target.verb == "watch":
             with self._watches.labels(*labels).track_inprogress():
                 yield
             return
         yield
-        self._durations.series[labels].observe(self._monotonic_s() - started_s)
+        self._durations.labels(*labels).observe(self._monotonic_s() - started_s)
+
+    def _count(self, labels: tuple[str, ...], status: int) -> None:
+        if (counter := self._counters.get((labels, status))) is None:
+            counter = self._counters[labels, status] = self._requests.labels(*labels, status)
+        counter.inc()
 
 
 def _request_metric_labels(target: ResourceRequest) -> tuple[str, ...]:

@@ -7,13 +7,13 @@ port are counted there. Dumps are not counted, since snapshots have their own me
 from __future__ import annotations
 
 from contextlib import asynccontextmanager
+from functools import cache
 from typing import TYPE_CHECKING, TypeVar
 
-from prometheus_client import Gauge
+from prometheus_client import Counter, Gauge, Histogram
 
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError
-from decube.kit.metrics import CounterVector, HistogramVector
 from decube.store.wrappers import WRITES, DelegatingStore
 
 if TYPE_CHECKING:
@@ -41,24 +41,24 @@ class MeteredStore(DelegatingStore):
     ) -> None:
         super().__init__(store)
         self._monotonic_s = clock.monotonic_s
-        operations = CounterVector(
+        operations = Counter(
             "decube_storage_operations",
             "Calls of the store by the APIs and background tasks, by result",
             ("operation", "result"),
+            registry=metrics,
         )
-        durations = HistogramVector(
+        durations = Histogram(
             "decube_storage_operation_duration_seconds",
             "Duration of successful calls of the store",
             ("operation",),
-            _BUCKETS_S,
+            buckets=_BUCKETS_S,
+            registry=metrics,
         )
-        metrics.register(operations)
-        metrics.register(durations)
-        self._counts = operations.series
+        self._counts = cache(operations.labels)
         # A watch has no duration: it stays open until its consumer closes it.
         for name in (*_TIMED, "watch"):
-            self._counts[name, _OK] += 0  # exposes the series from the start
-        self._timers = {name: durations.series[(name,)] for name in _TIMED}
+            self._counts(name, _OK)  # exposes the series from the start
+        self._timers = {name: durations.labels(name) for name in _TIMED}
         self._watches = Gauge(
             "decube_storage_watches",
             "Open watches of the APIs and background tasks",
@@ -72,12 +72,12 @@ class MeteredStore(DelegatingStore):
         try:
             async with self._store.watch(request) as batches:
                 is_open = True
-                self._counts["watch", _OK] += 1
+                self._counts("watch", _OK).inc()
                 with self._watches.track_inprogress():
                     yield batches
         except DecubeError as error:
             if not is_open:
-                self._counts["watch", error.code] += 1
+                self._counts("watch", error.code).inc()
             raise
 
     async def close(self) -> None:
@@ -89,8 +89,8 @@ class MeteredStore(DelegatingStore):
         try:
             result = await call(self._store)
         except DecubeError as error:
-            self._counts[operation, error.code] += 1
+            self._counts(operation, error.code).inc()
             raise
-        self._counts[operation, _OK] += 1
+        self._counts(operation, _OK).inc()
         self._timers[operation].observe(self._monotonic_s() - started_s)
         return result

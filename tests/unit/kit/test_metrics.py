@@ -1,32 +1,35 @@
-"""The collectors of plain numbers expose what those of `prometheus_client` expose."""
+"""A scrape has the library's text, and lets other tasks run."""
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
-from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
+from prometheus_client import CollectorRegistry, Counter, Histogram, generate_latest
 
-from decube.kit.metrics import CounterVector, HistogramVector, render_metrics
-
-BOUNDS = (0.00005, 0.1, 1.0, 60.0)
-CALLS = (("PUT", 200, 0.1), ('a\\"b,le="\nü', 404, 0.0), ("PUT", 200, 61.0))
+from decube.kit.metrics import render_metrics
 
 
-# The label `le` comes first, in the middle, and last.
-@pytest.mark.parametrize("labels", [("verb", "level"), ("verb", "code"), ("action", "code")])
-async def test_the_text_equals_that_of_the_library(labels: tuple[str, str]) -> None:
-    expected, actual = CollectorRegistry(), CollectorRegistry()
-    for registry in (expected, actual):
-        Gauge("watches", "Watches", registry=registry).set(3)
-    counter = Counter("calls", "Calls", labels, registry=expected)
-    histogram = Histogram("call_seconds", "Time", labels, registry=expected, buckets=BOUNDS)
-    counts = CounterVector("calls", "Calls", labels)
-    durations = HistogramVector("call_seconds", "Time", labels, BOUNDS)
-    actual.register(counts)
-    actual.register(durations)
-    assert await render_metrics(actual) == generate_latest(actual) == generate_latest(expected)
-    for verb, code, duration_s in CALLS:
-        counter.labels(verb, code).inc()
-        histogram.labels(verb, code).observe(duration_s)
-        counts.series[verb, code] += 1
-        durations.series[verb, code].observe(duration_s)
-    assert await render_metrics(actual) == generate_latest(actual) == generate_latest(expected)
+def registry_with(series: int) -> CollectorRegistry:
+    registry = CollectorRegistry()
+    calls = Counter("calls", "Calls\nof all kinds", ("kind",), registry=registry)
+    durations = Histogram("call_seconds", "Time", ("kind",), registry=registry)
+    for number in range(series):
+        calls.labels(f'a"\n{number}').inc()
+        durations.labels(number).observe(number)
+    return registry
+
+
+@pytest.mark.parametrize("series", [0, 1, 250, 251])
+async def test_the_text_equals_that_of_the_library(series: int) -> None:
+    registry = registry_with(series)
+    assert await render_metrics(registry) == generate_latest(registry)
+
+
+async def test_other_tasks_run_during_the_scrape_of_one_large_metric() -> None:
+    scrape = asyncio.create_task(render_metrics(registry_with(200)))
+    turns = 0
+    while not scrape.done():
+        await asyncio.sleep(0)
+        turns += 1
+    assert turns > 10

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from contextlib import contextmanager
+from functools import cache
 from typing import TYPE_CHECKING
+
+from prometheus_client import Counter, Histogram
 
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.grpc.status import StatusCode
-from decube.kit.metrics import CounterVector, HistogramVector
-from decube.kit.prometheus_text import Histogram
 from decube.serving.grpc.wire import CallError
 
 if TYPE_CHECKING:
@@ -28,18 +29,20 @@ class GrpcMetrics:
         self, registry: CollectorRegistry, methods: Iterable[str], *, clock: Clock = _SYSTEM_CLOCK
     ) -> None:
         self._clock = clock
-        self._calls = CounterVector("decube_grpc_requests", "Completed calls", ("method", "code"))
-        self._durations = HistogramVector(
+        calls = Counter(
+            "decube_grpc_requests", "Completed calls", ("method", "code"), registry=registry
+        )
+        durations = Histogram(
             "decube_grpc_request_duration_seconds",
             "Time from a call's request to its response",
             ("method",),
-            _BUCKETS_S,
+            buckets=_BUCKETS_S,
+            registry=registry,
         )
-        for method in methods:
-            self._calls.series[method, "OK"] = 0
-            self._durations.series[method,] = Histogram(_BUCKETS_S)
-        registry.register(self._calls)
-        registry.register(self._durations)
+        self._calls, self._durations = cache(calls.labels), cache(durations.labels)
+        for method in methods:  # exposes the series from the start
+            self._calls(method, "OK")
+            self._durations(method)
 
     @contextmanager
     def call(self, method: str) -> Iterator[None]:
@@ -52,5 +55,5 @@ class GrpcMetrics:
             status = code.name
             raise
         finally:
-            self._calls.series[method, status] += 1
-            self._durations.series[method,].observe(self._clock.monotonic_s() - started_s)
+            self._calls(method, status).inc()
+            self._durations(method).observe(self._clock.monotonic_s() - started_s)

@@ -13,11 +13,13 @@ It handles:
 from __future__ import annotations
 
 import re
+from functools import cache
 from typing import TYPE_CHECKING, Final
+
+from prometheus_client import Counter, Histogram
 
 from decube.access.web_sessions import SESSION_START
 from decube.kit.errors import DecubeError
-from decube.kit.metrics import CounterVector, HistogramVector
 from decube.kit.net.addresses import Address, strip_port
 from decube.model.names import quoted
 from decube.serving.rest.access import RestAccess
@@ -290,21 +292,21 @@ class RestMetrics:
 
     def __init__(self, registry: CollectorRegistry) -> None:
         labels = ("status", "method", "route")
-        self._requests = CounterVector("decube_http_requests", "Completed requests", labels)
-        self._durations = HistogramVector(
+        requests = Counter("decube_http_requests", "Completed requests", labels, registry=registry)
+        durations = Histogram(
             "decube_http_request_duration_seconds",
             "Time from a request's headers to the end of its response, watches left out",
             ("method", "route"),
-            _BUCKETS_S,
+            buckets=_BUCKETS_S,
+            registry=registry,
         )
-        registry.register(self._requests)
-        registry.register(self._durations)
+        self._requests, self._durations = cache(requests.labels), cache(durations.labels)
 
     def count(self, scope: Scope, status: int, duration_s: float | None) -> None:
         """Count one request, and its duration if there is one."""
         method = scope["method"]
         # The router adds the template of the route, like "/api/v1/pods/{name}".
         route = scope.get("path_template") or _NO_ROUTE
-        self._requests.series[status, method if method in _METHODS else "other", route] += 1
+        self._requests(status, method if method in _METHODS else "other", route).inc()
         if duration_s is not None and method in _METHODS:
-            self._durations.series[method, route].observe(duration_s)
+            self._durations(method, route).observe(duration_s)
