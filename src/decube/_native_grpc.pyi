@@ -74,6 +74,9 @@ class GrpcClient:
     def unary(self, ticket: int, channel: GrpcChannel, request: _Request) -> GrpcTask:
         """Start a unary call."""
 
+    def repeat(self, ticket: int, channel: GrpcChannel, request: _Request, count: int) -> GrpcTask:
+        """Start to make a unary call `count` times, many at once, without the responses."""
+
     def stream(
         self, ticket: int, channel: GrpcChannel, request: _Request, is_bidirectional: bool
     ) -> tuple[GrpcTask, GrpcStream]:

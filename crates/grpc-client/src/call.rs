@@ -23,6 +23,7 @@ const TIMEOUT_UNITS_MAX: u128 = 99_999_999;
 pub type Metadata = Vec<(String, String)>;
 
 /// The start of a call.
+#[derive(Clone)]
 pub struct Request {
     /// `/package.Service/Method`.
     pub path: String,
@@ -78,10 +79,8 @@ impl Channel {
     /// Makes a unary call, and returns the response with its initial metadata.
     pub async fn unary(&self, request: Request) -> Result<(Bytes, Metadata), Status> {
         let (_, mut call) = self.start(request, true)?;
-        match (call.receive().await?, call.receive().await?) {
-            (Some(message), None) => Ok((message, std::mem::take(&mut call.metadata))),
-            _ => Err(Status::internal("the response does not have exactly one message")),
-        }
+        let message = call.receive_only_message().await?;
+        Ok((message, std::mem::take(&mut call.metadata)))
     }
 
     /// Starts a call. With `is_last`, the first message is the only one.
@@ -144,6 +143,14 @@ impl Call {
                 ResponseState::Ended if self.received.is_empty() => return Ok(None),
                 ResponseState::Ended => return Err(Status::internal("a message is truncated")),
             }
+        }
+    }
+
+    /// The response of a unary call.
+    pub(crate) async fn receive_only_message(&mut self) -> Result<Bytes, Status> {
+        match (self.receive().await?, self.receive().await?) {
+            (Some(message), None) => Ok(message),
+            _ => Err(Status::internal("the response does not have exactly one message")),
         }
     }
 

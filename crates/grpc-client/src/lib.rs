@@ -1,6 +1,6 @@
 //! A gRPC client on h2, for a remote etcd, container runtimes and CSI drivers. Messages are bytes.
 //!
-//! A [`Channel`] is one HTTP/2 connection. It never reconnects and never repeats a call: its owner
+//! A [`Channel`] is one HTTP/2 connection. It never reconnects and never retries a call: its owner
 //! decides about that, with [`Channel::is_ready`] and [`Status::maybe_sent`]. Dropping a [`Call`]
 //! cancels it, and the connection closes when its channel and all calls are dropped.
 //!
@@ -11,6 +11,7 @@ mod call;
 mod channel;
 mod connect;
 mod keep_alive;
+mod repeat;
 mod socket;
 mod status;
 

@@ -11,12 +11,11 @@ from tests.support.etcd.migration import EVERYTHING, Stages, fill, migrate
 from tests.support.peers import peer
 from tests.support.store.backends import embedded
 
-from decube.kit.errors import Invalid
+from decube.kit.errors import Exhausted, Invalid
 from decube.store.embedded import EtcdListenerOptions
 from decube.store.embedded.options import ListenerTls
 from decube.store.migration.migration import Migration
 from decube.store.migration.options import MigrationOptions
-from decube.store.migration.rapid_puts import PipelinedPutClient
 from decube.store.migration.source import PrefixMapping
 from decube.store.migration.target import Target
 from decube.store.remote import Credentials, RemoteOptions, RemoteStore, TlsOptions
@@ -139,13 +138,18 @@ async def test_the_revision_rises_exactly_over_tls(tmp_path: Path) -> None:
             target = Target(store)
             await target.raise_revision(5000)
             assert (await store.status()).revision == 5001
-            endpoint, tls_options, _ = await store.connection_details()
-            async with PipelinedPutClient.connect(endpoint, tls_options) as puts:
-                await puts.run(b"key", 10, (("token", "a long one " * 50),))
-            assert (await store.status()).revision == 5011
         finally:
             await store.close()
             await listener.stop()
+
+
+async def test_a_target_that_rejects_the_puts_says_why(fresh_etcd: Callable[..., str]) -> None:
+    store = RemoteStore(RemoteOptions(endpoints=(fresh_etcd("--quota-backend-bytes=1"),)))
+    try:
+        with pytest.raises(Exhausted):
+            await Target(store).raise_revision(3000)
+    finally:
+        await store.close()
 
 
 async def test_the_target_gets_the_revision_of_a_much_older_source(

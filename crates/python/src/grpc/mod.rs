@@ -104,6 +104,20 @@ impl PyGrpcClient {
         })
     }
 
+    fn repeat(
+        &self,
+        ticket: u64,
+        channel: &Bound<'_, PyGrpcChannel>,
+        request: RequestTuple<'_>,
+        count: usize,
+    ) -> PyResult<PyGrpcTask> {
+        let channel = channel.get().0.get()?.clone();
+        let request = read_request(request);
+        self.queue(ticket, |reply| async move {
+            reply.finish(channel.repeat(request, count).await.map(|()| Outcome::Ended));
+        })
+    }
+
     fn stream(
         &self,
         ticket: u64,

@@ -1,7 +1,7 @@
 """The Rust core's gRPC client as awaitables, for one event loop.
 
 Its thread does the I/O and enforces deadlines. Each task has a ticket, and one wake-up of the loop
-delivers all outcomes that have arrived. Cancelling a caller cancels its call. Nothing is repeated.
+delivers all outcomes that have arrived. Cancelling a caller cancels its call. Nothing is retried.
 """
 
 from __future__ import annotations
@@ -89,6 +89,12 @@ class Transport:
         task = self._client.unary(ticket, channel, msgspec.structs.astuple(call))
         message, metadata = await self._wait_for_outcome(ticket, task)
         return _decode_response(decode, message), metadata
+
+    async def repeat(self, channel: Channel, call: Call, count: int) -> None:
+        """Make a unary call many times, many at once. The timeout applies to each next response."""
+        ticket = self._next_ticket()
+        task = self._client.repeat(ticket, channel, msgspec.structs.astuple(call), count)
+        await self._wait_for_outcome(ticket, task)
 
     @contextmanager
     def stream(

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 REVISION_GAP_LONG: Final = 500_000_000
 """Above it, the operator is warned. A restore or a promotion adds at least twice as much."""
 _REVISIONS_PER_MINUTE: Final = 1_000_000
+"""Of CPU time, for etcd 3.7 and this process together."""
 
 
 class MigrationPlan(msgspec.Struct, frozen=True):

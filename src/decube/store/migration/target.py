@@ -17,7 +17,6 @@ from decube.kit.errors import Compacted, Conflict, Denied, Invalid, TooLarge, Un
 from decube.kit.tasks import for_each_concurrently
 from decube.model.reserved_keys import JOB_PREFIXES, JOB_REMNANT_PREFIXES, JOBS_PAUSED_KEY
 from decube.pb.etcd import rpc_pb2 as rpc
-from decube.store.migration.rapid_puts import PipelinedPutClient
 from decube.store.migration.record import FILLER_KEY, RECORD_KEY, MigrationRecord
 from decube.store.pages import has_rows
 from decube.store.remote import methods
@@ -100,10 +99,8 @@ class Target:
 
         After a lost connection it is raised by less.
         """
-        endpoint, tls, metadata = await self.store.connection_details()
         try:
-            async with PipelinedPutClient.connect(endpoint, tls) as puts:
-                await puts.run(FILLER_KEY, count, metadata)
+            await self.store.put_repeatedly(FILLER_KEY, count)
         except Unavailable:
             # This put waits for the target, or reports why it is rejected.
             await self.store.put(Put(FILLER_KEY, b""))

@@ -94,6 +94,18 @@ class Member:
         response, _ = await self._transport.unary(self._require_channel(), call, method.decode)
         return response
 
+    async def repeat(
+        self,
+        method: Method[Request, Response],
+        request: Request,
+        metadata: Metadata,
+        timeout_s: float,
+        count: int,
+    ) -> None:
+        """Make the same call many times; see `Transport.repeat`."""
+        call = Call(method.path, method.encode(request), metadata, timeout_s)
+        await self._transport.repeat(self._require_channel(), call, count)
+
     def stream(
         self,
         method: Method[Request, Response],

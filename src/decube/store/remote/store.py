@@ -31,13 +31,13 @@ from decube.store.types import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncIterator, Awaitable
 
     from decube.kit.clock import Clock
     from decube.store.protocol import StoreDump, Watch
     from decube.store.remote.calls import Request, Response
     from decube.store.remote.methods import Method
-    from decube.store.remote.options import Endpoint, Metadata, RemoteOptions, TlsOptions
+    from decube.store.remote.options import Metadata, RemoteOptions
     from decube.store.remote.watch import RemoteWatch
     from decube.store.types import (
         Put,
@@ -114,12 +114,17 @@ class RemoteStore:
         """Send a raw, idempotent etcd RPC: for calls that `Store` lacks, and for bulk data."""
         return await self._calls.unary(method, request, idempotent=True)
 
-    async def connection_details(self) -> tuple[Endpoint, TlsOptions | None, Metadata]:
-        """Return the endpoint in use and our credentials, for a connection with another client."""
-        deadline_s = self._clock.monotonic_s() + self._options.request_timeout_s
-        member = await self._connection.wait_for_connected_member(deadline_s)
-        metadata = await member.session.metadata(self._options.request_timeout_s)
-        return member.endpoint, self._options.tls, metadata
+    async def put_repeatedly(self, key: bytes, count: int) -> None:
+        """Put an empty value `count` times, which raises the revision by as much.
+
+        After an error, an unknown number of the puts was executed.
+        """
+        message = rpc.PutRequest(key=key)
+
+        def send(member: Member, metadata: Metadata, timeout_s: float) -> Awaitable[None]:
+            return member.repeat(methods.PUT, message, metadata, timeout_s, count)
+
+        await self._calls.run(send, idempotent=False)
 
     async def put(self, put: Put) -> None:
         """Put a key without a transaction, for values that barely fit etcd's request limit."""
