@@ -62,7 +62,10 @@ class HttpServer:
 
     @staticmethod
     def start(
-        options: _ListenerOptions, listener: int, unix_listener: int | None, tls: HttpTls | None
+        options: _ListenerOptions,
+        listener: int | None,
+        unix_listener: int | None,
+        tls: HttpTls | None,
     ) -> HttpServer:
         """Serve duplicates of the descriptors of listening sockets. Raises `OSError`."""
 

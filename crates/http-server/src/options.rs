@@ -13,8 +13,8 @@ const UNLIMITED: Duration = Duration::from_secs(1 << 28);
 
 /// What a server listens on.
 pub struct Options {
-    pub listener: TcpListener,
-    /// A second socket, which never has TLS.
+    pub listener: Option<TcpListener>,
+    /// It never has TLS.
     pub unix_listener: Option<UnixListener>,
     pub tls: Option<Arc<ListenerTls>>,
     pub limits: Limits,

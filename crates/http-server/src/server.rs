@@ -180,34 +180,39 @@ impl Server {
 }
 
 struct Listeners {
-    tcp: TcpListener,
+    tcp: Option<TcpListener>,
     unix: Option<UnixListener>,
 }
 
 impl Listeners {
     fn register(
-        tcp: std::net::TcpListener,
+        tcp: Option<std::net::TcpListener>,
         unix: Option<std::os::unix::net::UnixListener>,
     ) -> io::Result<Self> {
-        tcp.set_nonblocking(true)?;
+        let tcp = tcp.map(|tcp| {
+            tcp.set_nonblocking(true)?;
+            TcpListener::from_std(tcp)
+        });
         let unix = unix.map(|unix| {
             unix.set_nonblocking(true)?;
             UnixListener::from_std(unix)
         });
-        Ok(Self { tcp: TcpListener::from_std(tcp)?, unix: unix.transpose()? })
+        Ok(Self { tcp: tcp.transpose()?, unix: unix.transpose()? })
     }
 
     /// Accepts a connection, and starts its task.
     async fn accept(&self, server: &Rc<Server>, tasks: &TaskTracker) -> io::Result<()> {
+        let tcp = async { Some(self.tcp.as_ref()?.accept().await) };
         let unix = async { Some(self.unix.as_ref()?.accept().await) };
         tokio::select! {
-            accepted = self.tcp.accept() => {
+            Some(accepted) = tcp => {
                 let (stream, client) = accepted?;
                 tasks.spawn_local(connection::serve_tcp(stream, client, Rc::clone(server)));
             }
             Some(accepted) = unix => {
                 tasks.spawn_local(connection::serve_unix(accepted?.0, Rc::clone(server)));
             }
+            else => std::future::pending().await,
         }
         Ok(())
     }

@@ -1,7 +1,6 @@
 """gRPC calls to the Unix sockets of container runtimes and CSI drivers.
 
-A call names the types of its request and its response, which identify the method. The generated
-stubs are not used, because they import grpcio.
+A call names the types of its request and its response, which identify the method.
 """
 
 from __future__ import annotations

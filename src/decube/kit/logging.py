@@ -44,8 +44,6 @@ _GO_LEVELS: Final = {"trace": "debug", "fatal": "error", "panic": "error"}
 _SECRET: Final = re.compile(
     r"password|passwd|secret|authorization|private_key|(^|_)token$", re.IGNORECASE
 )
-# They log every start and request, which DeCube logs itself.
-_CHATTY: Final = ("asyncio", "grpc")
 _DEFAULT_ROTATION: Final = Rotation()
 _RUST_FIELDS_RESERVED: Final = frozenset({*_HEAD, "exc_info", "exception"})
 
@@ -68,8 +66,8 @@ def configure(
     for old in replaced:
         old.close()
     root.setLevel(_LEVELS[level])
-    for name in _CHATTY:
-        logging.getLogger(name).setLevel(max(_LEVELS[level], logging.WARNING))
+    # It logs every start and request, which DeCube logs itself.
+    logging.getLogger("asyncio").setLevel(max(_LEVELS[level], logging.WARNING))
     # A log that cannot be written must not stop the server or fill stderr.
     logging.raiseExceptions = False
     structlog.configure(

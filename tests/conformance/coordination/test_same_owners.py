@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import grpc
 import pytest
+from tests.support.pb.etcd.election_pb2_grpc import ElectionStub
+from tests.support.pb.etcd.lock_pb2_grpc import LockStub
+from tests.support.pb.etcd.rpc_pb2_grpc import KVStub, LeaseStub
 
 from decube.pb.etcd import election_pb2, lock_pb2
 from decube.pb.etcd import rpc_pb2 as pb
-from decube.pb.etcd.election_pb2_grpc import ElectionStub
-from decube.pb.etcd.lock_pb2_grpc import LockStub
-from decube.pb.etcd.rpc_pb2_grpc import KVStub, LeaseStub
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -12,17 +12,17 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 from tests.conformance.differential.turns import key_of
-
-from decube.pb.etcd import rpc_pb2 as pb
-from decube.pb.etcd.election_pb2_grpc import ElectionStub
-from decube.pb.etcd.lock_pb2_grpc import LockStub
-from decube.pb.etcd.rpc_pb2_grpc import (
+from tests.support.pb.etcd.election_pb2_grpc import ElectionStub
+from tests.support.pb.etcd.lock_pb2_grpc import LockStub
+from tests.support.pb.etcd.rpc_pb2_grpc import (
     AuthStub,
     KVStub,
     LeaseStub,
     MaintenanceStub,
     WatchStub,
 )
+
+from decube.pb.etcd import rpc_pb2 as pb
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -13,9 +13,9 @@ import pytest
 from tests.conformance.differential.requests import LEASES, Requests
 from tests.conformance.differential.run import compare, random_steps, read
 from tests.support.node import EtcdProcess, NodeProcess
+from tests.support.pb.etcd.rpc_pb2_grpc import LeaseStub
 
 from decube.pb.etcd import rpc_pb2 as pb
-from decube.pb.etcd.rpc_pb2_grpc import LeaseStub
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -12,9 +12,9 @@ import grpc
 import pytest
 from tests.conformance.differential.sides import shown
 from tests.support.node import NodeProcess, QuickEtcd
+from tests.support.pb.etcd.rpc_pb2_grpc import KVStub
 
 from decube.pb.etcd import rpc_pb2 as pb
-from decube.pb.etcd.rpc_pb2_grpc import KVStub
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

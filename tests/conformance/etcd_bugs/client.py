@@ -7,10 +7,10 @@ import threading
 from typing import TYPE_CHECKING, Any, Self
 
 import grpc
+from tests.support.pb.etcd.rpc_pb2_grpc import KVStub, LeaseStub, MaintenanceStub, WatchStub
 
 from decube.pb.etcd import kv_pb2
 from decube.pb.etcd import rpc_pb2 as pb
-from decube.pb.etcd.rpc_pb2_grpc import KVStub, LeaseStub, MaintenanceStub, WatchStub
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -6,9 +6,9 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, NamedTuple
 
 import grpc
+from tests.support.pb.etcd.rpc_pb2_grpc import KVStub, LeaseStub, MaintenanceStub
 
 from decube.pb.etcd import rpc_pb2 as pb
-from decube.pb.etcd.rpc_pb2_grpc import KVStub, LeaseStub, MaintenanceStub
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

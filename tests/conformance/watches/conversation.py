@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Self
 
 import grpc
 from tests.conformance.differential.sides import shown
+from tests.support.pb.etcd.rpc_pb2_grpc import KVStub, WatchStub
 
 from decube.pb.etcd import rpc_pb2 as pb
-from decube.pb.etcd.rpc_pb2_grpc import KVStub, WatchStub
 
 if TYPE_CHECKING:
     from collections.abc import Callable

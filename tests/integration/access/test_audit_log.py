@@ -11,10 +11,10 @@ import pytest
 from google.protobuf.field_mask_pb2 import FieldMask
 from tests.integration.access.test_control import ACCESS, PODS, call
 from tests.support.node import NodeProcess
+from tests.support.pb.decube.decube_pb2_grpc import DeCubeServiceStub
 from tests.support.waiting import wait_until
 
 from decube.pb.decube import decube_pb2 as pb
-from decube.pb.decube.decube_pb2_grpc import DeCubeServiceStub
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

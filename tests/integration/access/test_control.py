@@ -12,6 +12,7 @@ import pytest
 import yaml
 from tests.support.access.oidc_issuer import oidc_issuer
 from tests.support.node import NodeProcess
+from tests.support.pb.decube.decube_pb2_grpc import DeCubeServiceStub
 from tests.support.waiting import wait_until
 
 from decube.access.authentication.bearer_tokens.service import BearerTokens
@@ -23,7 +24,6 @@ from decube.kit.ids import RandomIds
 from decube.model.access_state import AccessState
 from decube.objects.codec import UnreadableRows
 from decube.pb.decube import decube_pb2 as pb
-from decube.pb.decube.decube_pb2_grpc import DeCubeServiceStub
 from decube.store.remote import RemoteOptions, RemoteStore
 
 if TYPE_CHECKING:

@@ -12,6 +12,7 @@ import grpc
 import pytest
 from tests.support.access.principals import user_with_rules
 from tests.support.jobs.executor_process import ExecutorProcess
+from tests.support.pb.octavius import octavius_pb2_grpc as stubs
 from tests.support.waiting import wait_until
 
 from decube.access.permissions import GROUP
@@ -20,7 +21,6 @@ from decube.client.rest import RestClient
 from decube.client.routes import TOKENS
 from decube.kit.errors import Conflict, Denied, Invalid
 from decube.pb.octavius import octavius_pb2 as pb
-from decube.pb.octavius import octavius_pb2_grpc as stubs
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

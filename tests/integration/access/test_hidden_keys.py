@@ -16,6 +16,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import grpc
 import pytest
+from tests.support.pb.etcd.election_pb2_grpc import ElectionStub
+from tests.support.pb.etcd.rpc_pb2_grpc import KVStub, WatchStub
 from tests.support.store.backends import PROGRESS_INTERVAL_S, embedded, remote, serving
 from tests.support.waiting import WAIT_S_MAX
 
@@ -28,8 +30,6 @@ from decube.model.reserved_keys import (
 )
 from decube.pb.etcd import election_pb2
 from decube.pb.etcd import rpc_pb2 as rpc
-from decube.pb.etcd.election_pb2_grpc import ElectionStub
-from decube.pb.etcd.rpc_pb2_grpc import KVStub, WatchStub
 from decube.store.embedded import EtcdListenerOptions
 from decube.store.tikv import TikvOptions, TikvPort
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn, WatchRequest

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import grpc
 import pytest
+from tests.support.pb.etcd.rpc_pb2_grpc import KVStub
 
 from decube.pb.etcd import rpc_pb2 as pb
-from decube.pb.etcd.rpc_pb2_grpc import KVStub
 
 if TYPE_CHECKING:
     from tests.support.node import NodeProcess

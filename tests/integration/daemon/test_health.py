@@ -10,9 +10,10 @@ import grpc
 import httpx2
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from tests.support.cli import Cli
+from tests.support.pb.etcd import rpc_pb2_grpc
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
-from decube.pb.etcd import rpc_pb2, rpc_pb2_grpc
+from decube.pb.etcd import rpc_pb2
 
 if TYPE_CHECKING:
     from tests.support.node import NodeProcess

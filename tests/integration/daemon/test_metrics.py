@@ -11,10 +11,11 @@ from typing import TYPE_CHECKING
 
 import grpc
 import httpx2
+from tests.support.pb.decube import decube_pb2_grpc
 from tests.support.peers import peer
 from tests.support.waiting import wait_until
 
-from decube.pb.decube import decube_pb2, decube_pb2_grpc
+from decube.pb.decube import decube_pb2
 
 if TYPE_CHECKING:
     from tests.support.node import NodeProcess

@@ -17,11 +17,12 @@ from google.rpc import error_details_pb2
 from grpc_status import rpc_status
 from tests.support.network.keepalive import has_keepalive_timer
 from tests.support.node import NodeProcess
+from tests.support.pb.decube import decube_pb2_grpc
 from tests.support.peers import peer
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.client.rest import RestClient
-from decube.pb.decube import decube_pb2, decube_pb2_grpc
+from decube.pb.decube import decube_pb2
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

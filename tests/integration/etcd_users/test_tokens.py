@@ -13,11 +13,11 @@ from tests.support.access.certificates import TestCa
 from tests.support.access.tls_node import TlsNode
 from tests.support.etcd.users import DENIED, INVALID_TOKEN, check_users, enable_users, etcdctl
 from tests.support.node import NodeProcess
+from tests.support.pb.etcd.rpc_pb2_grpc import AuthStub, KVStub
 from tests.support.peers import etcdctl_of
 from tests.support.waiting import wait_until
 
 from decube.pb.etcd import rpc_pb2 as pb
-from decube.pb.etcd.rpc_pb2_grpc import AuthStub, KVStub
 
 if TYPE_CHECKING:
     from pathlib import Path

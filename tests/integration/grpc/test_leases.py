@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 import grpc
 import pytest
 from tests.support.api import WAIT_S_MAX, grpc_server
+from tests.support.pb.decube.decube_pb2_grpc import DeCubeServiceStub
 from tests.support.store.backends import embedded
 
 from decube.pb.decube import decube_pb2 as pb
-from decube.pb.decube.decube_pb2_grpc import DeCubeServiceStub
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

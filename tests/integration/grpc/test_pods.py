@@ -12,10 +12,10 @@ from google.protobuf.field_mask_pb2 import FieldMask
 from google.rpc import error_details_pb2
 from grpc_status import rpc_status
 from tests.support.api import WAIT_S_MAX, grpc_server
+from tests.support.pb.decube.decube_pb2_grpc import DeCubeServiceStub
 from tests.support.store.backends import embedded
 
 from decube.pb.decube import decube_pb2 as pb
-from decube.pb.decube.decube_pb2_grpc import DeCubeServiceStub
 from decube.store.types import Put, Revision, Txn
 
 if TYPE_CHECKING:

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 import grpc
 import pytest
 from tests.support.node import NodeProcess
+from tests.support.pb.etcd.rpc_pb2_grpc import KVStub
 from tests.support.processes.usage import ProcessUse, wait_until_files_are_open
 
 from decube.pb.etcd import rpc_pb2 as pb
-from decube.pb.etcd.rpc_pb2_grpc import KVStub
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

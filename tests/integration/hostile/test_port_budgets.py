@@ -15,10 +15,11 @@ from tests.support.access.flooded import FLOODS, SignedInUser
 from tests.support.access.secured import owner_of, secure, succeed
 from tests.support.network import floods, http2
 from tests.support.network.floods import Flooder, tls_context
+from tests.support.pb.etcd import rpc_pb2_grpc
 from tests.support.waiting import WAIT_S_MAX, wait_until
 from tools.servers import NodeProcess
 
-from decube.pb.etcd import rpc_pb2, rpc_pb2_grpc
+from decube.pb.etcd import rpc_pb2
 
 if TYPE_CHECKING:
     import ssl

@@ -19,6 +19,7 @@ from tests.support.cli import Cli
 from tests.support.etcd.migration import contents
 from tests.support.network.tcp_proxy import TcpProxy
 from tests.support.node import NodeProcess
+from tests.support.pb.etcd.election_pb2_grpc import ElectionStub
 from tests.support.replication.replicas import Replicas, wait_until
 from tests.support.store.backends import embedded, on_tikv, remote, serving
 from tests.support.waiting import WAIT_S_MAX
@@ -30,7 +31,6 @@ from decube.daemon.backends.stores import open_embedded
 from decube.kit.errors import Denied, Unavailable
 from decube.model.reserved_keys import JOBS_SECRET_KEY
 from decube.pb.etcd import election_pb2
-from decube.pb.etcd.election_pb2_grpc import ElectionStub
 from decube.store.remote import RemoteOptions, RemoteStore
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn, WatchRequest
 

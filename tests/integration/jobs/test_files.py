@@ -16,12 +16,12 @@ from tests.support.cli import InnerCli
 from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.jobs.real_server import RealJobServer
 from tests.support.node import NodeProcess
+from tests.support.pb.decube.jobs_pb2_grpc import DeCubeJobServiceStub
 from tests.support.waiting import wait_until
 
 from decube.client.rest import Upload
 from decube.kit.errors import Conflict, Invalid, NotFound, TooLarge
 from decube.pb.decube import jobs_pb2 as pb
-from decube.pb.decube.jobs_pb2_grpc import DeCubeJobServiceStub
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -10,11 +10,11 @@ import grpc
 import pytest
 from google.protobuf.field_mask_pb2 import FieldMask
 from tests.support.cli import Cli
+from tests.support.pb.decube.jobs_pb2_grpc import DeCubeJobServiceStub
 
 from decube.client.local_token import with_local_token
 from decube.client.rest import RestClient
 from decube.pb.decube import jobs_pb2 as pb
-from decube.pb.decube.jobs_pb2_grpc import DeCubeJobServiceStub
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

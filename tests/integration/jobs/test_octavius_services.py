@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Any
 import grpc
 import pytest
 from tests.support.cli import Cli
+from tests.support.pb.octavius import octavius_pb2_grpc as stubs
 from tests.support.waiting import wait_until
 
 from decube.client.local_token import with_local_token
 from decube.client.rest import RestClient
 from decube.pb.octavius import octavius_pb2 as pb
-from decube.pb.octavius import octavius_pb2_grpc as stubs
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -13,12 +13,12 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from tests.support.effort import tries
 from tests.support.node import NodeProcess
+from tests.support.pb.octavius.octavius_pb2_grpc import RegistrationServiceStub
 from tools.permission_tables import calls
 
 from decube.client.local_token import with_local_token
 from decube.client.rest import RestClient
 from decube.pb.octavius import octavius_pb2 as octavius
-from decube.pb.octavius.octavius_pb2_grpc import RegistrationServiceStub
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -14,13 +14,13 @@ from google.protobuf.field_mask_pb2 import FieldMask
 from tests.support.cli import InnerCli
 from tests.support.jobs.fleet import Fleet
 from tests.support.jobs.plain_http import NO_CAS
+from tests.support.pb.decube.jobs_pb2_grpc import DeCubeJobServiceStub
 from tests.support.waiting import wait_until
 
 from decube.client.local_token import with_local_token
 from decube.client.rest import RestClient
 from decube.client.routes import ACCESS, JOBS, TRIGGERS
 from decube.pb.decube import jobs_pb2 as pb
-from decube.pb.decube.jobs_pb2_grpc import DeCubeJobServiceStub
 
 if TYPE_CHECKING:
     from pathlib import Path

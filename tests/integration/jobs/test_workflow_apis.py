@@ -9,13 +9,13 @@ import grpc
 import pytest
 from tests.support.access.principals import owner_of
 from tests.support.jobs.workflows import step
+from tests.support.pb.decube.jobs_pb2_grpc import DeCubeJobServiceStub
 from tests.support.waiting import wait_until
 
 from decube.client.rest import RestClient
 from decube.client.routes import ACCESS, JOBS, TOKENS
 from decube.kit.errors import Conflict, Denied, Invalid
 from decube.pb.decube import jobs_pb2 as pb
-from decube.pb.decube.jobs_pb2_grpc import DeCubeJobServiceStub
 
 if TYPE_CHECKING:
     from tests.support.node import NodeProcess

@@ -18,12 +18,12 @@ from tests.support.jobs.plain_http import NO_CAS
 from tests.support.jobs.workflows import step
 from tests.support.old_release import extract_old_program
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.pb.octavius.octavius_pb2_grpc import JobServiceStub
 from tests.support.waiting import wait_until
 
 from decube.client.rest import RestClient
 from decube.client.routes import ACCESS, JOBS, RUNS, TOKENS
 from decube.pb.octavius import octavius_pb2 as octavius
-from decube.pb.octavius.octavius_pb2_grpc import JobServiceStub
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

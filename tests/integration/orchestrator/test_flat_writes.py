@@ -10,10 +10,10 @@ import pytest
 from tests.support.cli import Cli
 from tests.support.orchestrator.kubernetes_requests import response_of
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.pb.decube.decube_pb2_grpc import DeCubeServiceStub
 from tests.support.waiting import wait_until
 
 from decube.pb.decube import decube_pb2 as pb
-from decube.pb.decube.decube_pb2_grpc import DeCubeServiceStub
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

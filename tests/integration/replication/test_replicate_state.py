@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 import grpc
 import pytest
+from tests.support.pb.decube.decube_pb2_grpc import DeCubeServiceStub
 from tests.support.replication.replicas import TOKEN, wait_until
 
 from decube.pb.decube import decube_pb2 as pb
-from decube.pb.decube.decube_pb2_grpc import DeCubeServiceStub
 
 if TYPE_CHECKING:
     from tests.support.replication.replicas import Replica, Replicas

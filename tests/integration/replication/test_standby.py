@@ -13,13 +13,13 @@ import pytest
 from google.rpc import error_details_pb2
 from grpc_status import rpc_status
 from tests.support.cli import Cli
+from tests.support.pb.decube.decube_pb2_grpc import DeCubeServiceStub
+from tests.support.pb.etcd.rpc_pb2_grpc import LeaseStub, MaintenanceStub
 from tests.support.replication.replicas import Replica, wait_until
 from tools.ports import free_port
 
 from decube.pb.decube import decube_pb2
-from decube.pb.decube.decube_pb2_grpc import DeCubeServiceStub
 from decube.pb.etcd import rpc_pb2 as pb
-from decube.pb.etcd.rpc_pb2_grpc import LeaseStub, MaintenanceStub
 
 if TYPE_CHECKING:
     from pathlib import Path

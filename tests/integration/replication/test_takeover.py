@@ -10,11 +10,11 @@ import grpc
 import httpx2
 import pytest
 from tests.support.cli import Cli
+from tests.support.pb.decube.decube_pb2_grpc import DeCubeServiceStub
 from tests.support.replication.replicas import Replica, wait_until
 from tools.ports import free_port
 
 from decube.pb.decube import decube_pb2 as pb
-from decube.pb.decube.decube_pb2_grpc import DeCubeServiceStub
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

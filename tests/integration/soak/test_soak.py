@@ -16,10 +16,11 @@ from typing import TYPE_CHECKING
 import grpc
 import httpx2
 import pytest
+from tests.support.pb.etcd import rpc_pb2_grpc
 from tests.support.processes.growth import Resources, Series, resources
 from tests.support.store.mixed_load import PREFIX, PREFIX_END, MixedLoad
 
-from decube.pb.etcd import rpc_pb2, rpc_pb2_grpc
+from decube.pb.etcd import rpc_pb2
 
 if TYPE_CHECKING:
     from tests.support.node import NodeProcess

@@ -12,13 +12,13 @@ import grpc
 import pytest
 from tests.support.cli import Cli
 from tests.support.node import EtcdProcess, NodeProcess, ServerProcess
+from tests.support.pb.etcd.rpc_pb2_grpc import AuthStub, KVStub
 from tests.support.peers import PATIENT_ETCDCTL, peer
 from tests.support.store.backends import when_available
 from tests.support.waiting import WAIT_S_MAX, pause, wait_until
 
 from decube.kit.errors import Denied, Unauthenticated, Unavailable
 from decube.pb.etcd import rpc_pb2 as rpc
-from decube.pb.etcd.rpc_pb2_grpc import AuthStub, KVStub
 from decube.store.remote import Credentials, RemoteOptions, RemoteStore
 from decube.store.types import KeyRange, Put, RangeRequest, Txn, WatchRequest
 

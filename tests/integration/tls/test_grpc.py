@@ -16,9 +16,10 @@ import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from tests.support.access.certificates import Pair, TestCa, listener_tls, replace_pair
 from tests.support.api import ANY_PORT, WAIT_S_MAX, grpc_server
+from tests.support.pb.decube import decube_pb2_grpc
 from tests.support.store.backends import embedded
 
-from decube.pb.decube import decube_pb2, decube_pb2_grpc
+from decube.pb.decube import decube_pb2
 from decube.serving.certificate import ServerCertificate
 from decube.serving.grpc.dependencies import GrpcOptions
 

@@ -11,9 +11,10 @@ import httpx2
 from prometheus_client.parser import text_string_to_metric_families
 from tests.support.access.secured import owner_of, succeed
 from tests.support.network import floods
+from tests.support.pb.decube import decube_pb2_grpc
 from tests.support.waiting import WAIT_S_MAX
 
-from decube.pb.decube import decube_pb2, decube_pb2_grpc
+from decube.pb.decube import decube_pb2
 
 if TYPE_CHECKING:
     from tools.servers import NodeProcess

@@ -20,8 +20,9 @@ from typing import TYPE_CHECKING, Any
 import grpc
 from google.protobuf.json_format import MessageToDict
 from tests.support.nodes.csi_controller import Controller, add_to
+from tests.support.pb.csi import csi_pb2_grpc, registration_pb2_grpc
 
-from decube.pb.csi import csi_pb2, csi_pb2_grpc, registration_pb2, registration_pb2_grpc
+from decube.pb.csi import csi_pb2, registration_pb2
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 import grpc
 from tests.support.network.tcp_proxy import TcpProxy
+from tests.support.pb.etcd.rpc_pb2_grpc import KVStub, MaintenanceStub
 from tools.ports import free_port
 from tools.servers import NodeProcess
 
@@ -18,7 +19,6 @@ from decube.client.local_token import local_token
 from decube.client.rest import RestClient
 from decube.model.reserved_keys import OWNER_HEADER, OWNER_TOKEN_FILE
 from decube.pb.etcd import rpc_pb2 as pb
-from decube.pb.etcd.rpc_pb2_grpc import KVStub, MaintenanceStub
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -12,9 +12,10 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 import grpc
+from tests.support.pb.etcd import rpc_pb2_grpc
 
 from decube.kit.errors import require
-from decube.pb.etcd import rpc_pb2, rpc_pb2_grpc
+from decube.pb.etcd import rpc_pb2
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -15,8 +15,9 @@ from typing import TYPE_CHECKING
 
 import grpc
 import httpx2
+from tests.support.pb.etcd import rpc_pb2_grpc
 
-from decube.pb.etcd import rpc_pb2, rpc_pb2_grpc
+from decube.pb.etcd import rpc_pb2
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -92,14 +92,14 @@ impl PyHttpServer {
     #[staticmethod]
     fn start(
         options: ListenerOptions,
-        listener: RawFd,
+        listener: Option<RawFd>,
         unix_listener: Option<RawFd>,
         tls: Option<&PyHttpTls>,
     ) -> PyResult<Self> {
         let limits = options.into_core()?;
         let start = || {
             let options = Options {
-                listener: duplicate(listener)?.into(),
+                listener: listener.map(duplicate).transpose()?.map(Into::into),
                 unix_listener: unix_listener.map(duplicate).transpose()?.map(Into::into),
                 tls: tls.map(PyHttpTls::shared),
                 limits,

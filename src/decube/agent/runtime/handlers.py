@@ -200,7 +200,7 @@ async def _read_probe_body(reader: asyncio.StreamReader, fields: Headers, deadli
 
 async def _run_grpc_health_check(action: GRPCAction, target: ProbeOrHookTarget) -> str:
     """Run a `grpc` action with the gRPC health checking protocol."""
-    from grpc_health.v1 import health_pb2  # noqa: PLC0415 - few containers have gRPC probes
+    from decube.pb.grpc import health_pb2  # noqa: PLC0415 - few containers have gRPC probes
 
     request = health_pb2.HealthCheckRequest(service=action.get("service") or "")
     call = Call(

@@ -198,7 +198,7 @@ def runtime(
         decube simulate runtime --socket /run/simulated.sock
         decube agent --containerd /run/simulated.sock
     """
-    from decube.containers.simulated.server import SimulatedRuntimeOptions, serve
+    from decube.daemon.simulated_runtime import SimulatedRuntimeOptions, serve
     from decube.kit.process.signals import run_until_signal
 
     log_to_stderr()

@@ -7,14 +7,10 @@ StartContainer: {code: UNAVAILABLE, times: 2}     # fails twice
 
 from __future__ import annotations
 
-import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-import grpc
 import msgspec
 import structlog
-
-from decube.kit.errors import DecubeError, status_codes_for_error
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -63,33 +59,3 @@ class Faults:
             self._faults = {}
         except (OSError, msgspec.DecodeError) as error:
             _log.warning("the faults cannot be read", file=str(file), error=str(error))
-
-
-class FaultInterceptor(grpc.aio.ServerInterceptor):
-    """A gRPC interceptor that injects faults and converts `DecubeError`s to status codes."""
-
-    def __init__(self, faults: Faults) -> None:
-        self._faults = faults
-
-    async def intercept_service(self, continuation: Any, details: Any) -> Any:  # noqa: ANN401
-        """Wrap the handler of a unary RPC."""
-        handler = await continuation(details)
-        if handler is None or handler.unary_unary is None:
-            return handler
-        name, behavior = details.method.rpartition("/")[2], handler.unary_unary
-
-        async def handle(request: Any, context: Any) -> Any:  # noqa: ANN401
-            if (fault := self._faults.next_fault(name)) is not None:
-                await asyncio.sleep(fault.seconds)
-                if fault.code or fault.message:
-                    code = grpc.StatusCode[fault.code or "UNKNOWN"]
-                    await context.abort(code, fault.message or f"{name} fails on request")
-            try:
-                return await behavior(request, context)
-            except DecubeError as error:
-                code = grpc.StatusCode[status_codes_for_error(error).grpc_code]
-                await context.abort(code, error.message)
-
-        return grpc.unary_unary_rpc_method_handler(
-            handle, handler.request_deserializer, handler.response_serializer
-        )

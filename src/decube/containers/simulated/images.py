@@ -26,14 +26,9 @@ import msgspec
 from decube.containers.image_names import full_name
 from decube.kit.errors import Internal, Invalid, NotFound
 from decube.pb.cri import runtime_pb2 as pb
-from decube.pb.cri.runtime_pb2_grpc import ImageServiceServicer
 
 if TYPE_CHECKING:
     from pathlib import Path
-
-    import grpc
-
-    _Context = grpc.aio.ServicerContext[object, object]
 
 _PULL_S: Final = 0.01
 """A real pull can be cancelled, which `critest` checks with a deadline of 1 ms."""
@@ -111,26 +106,24 @@ def _read_images_file(file: Path) -> dict[str, SimulatedImage]:
     return {full_name(name): image for image in images for name in image.names}
 
 
-class ImageService(ImageServiceServicer):
+class ImageService:
     """Serves the CRI's image service from a catalogue."""
 
     def __init__(self, catalogue: ImageCatalogue, directory: Path) -> None:
         self._catalogue = catalogue
         self._directory = directory
 
-    async def ImageStatus(
-        self, request: pb.ImageStatusRequest, _: _Context
-    ) -> pb.ImageStatusResponse:
+    async def ImageStatus(self, request: pb.ImageStatusRequest) -> pb.ImageStatusResponse:
         """Return an image, or an empty response if it is not present."""
         image_id = self._catalogue.find(request.image.image)
         return pb.ImageStatusResponse(image=None if image_id is None else self._cri_image(image_id))
 
-    async def PullImage(self, request: pb.PullImageRequest, _: _Context) -> pb.PullImageResponse:
+    async def PullImage(self, request: pb.PullImageRequest) -> pb.PullImageResponse:
         """Mark an image of the catalogue as present."""
         await asyncio.sleep(_PULL_S)
         return pb.PullImageResponse(image_ref=self._catalogue.pull(request.image.image))
 
-    async def ListImages(self, request: pb.ListImagesRequest, _: _Context) -> pb.ListImagesResponse:
+    async def ListImages(self, request: pb.ListImagesRequest) -> pb.ListImagesResponse:
         """Return all images, or the one that the filter names."""
         name = request.filter.image.image
         image_ids = [self._catalogue.find(name)] if name else list(self._catalogue.present)
@@ -138,15 +131,13 @@ class ImageService(ImageServiceServicer):
             images=[self._cri_image(image_id) for image_id in image_ids if image_id]
         )
 
-    async def RemoveImage(
-        self, request: pb.RemoveImageRequest, _: _Context
-    ) -> pb.RemoveImageResponse:
+    async def RemoveImage(self, request: pb.RemoveImageRequest) -> pb.RemoveImageResponse:
         """Remove an image with all its names."""
         if (image_id := self._catalogue.find(request.image.image)) is not None:
             del self._catalogue.present[image_id]
         return pb.RemoveImageResponse()
 
-    async def ImageFsInfo(self, _: pb.ImageFsInfoRequest, __: _Context) -> pb.ImageFsInfoResponse:
+    async def ImageFsInfo(self, _: pb.ImageFsInfoRequest) -> pb.ImageFsInfoResponse:
         """Return the image filesystem and the total size of present images."""
         used = sum(image.size_bytes for image, _ in self._catalogue.present.values())
         usage = pb.FilesystemUsage(

@@ -8,30 +8,25 @@ from decube.containers.simulated import statuses
 from decube.kit.errors import NotFound, Unavailable
 from decube.kit.version import product_version
 from decube.pb.cri import runtime_pb2 as pb
-from decube.pb.cri.runtime_pb2_grpc import RuntimeServiceServicer
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
-
-    import grpc
 
     from decube.containers.simulated.containers import SimulatedContainer, SimulatedSandbox
     from decube.containers.simulated.runtime import SimulatedRuntime
     from decube.containers.simulated.streaming import StreamingServer
 
-    _Context = grpc.aio.ServicerContext[object, object]
-
 _API_VERSION: Final = "v1"
 
 
-class RuntimeService(RuntimeServiceServicer):
+class RuntimeService:
     """Translates CRI calls to operations on a `SimulatedRuntime`."""
 
     def __init__(self, runtime: SimulatedRuntime, streaming: StreamingServer) -> None:
         self._runtime = runtime
         self._streaming = streaming
 
-    async def Version(self, _: pb.VersionRequest, __: _Context) -> pb.VersionResponse:
+    async def Version(self, _: pb.VersionRequest) -> pb.VersionResponse:
         """Return name and version."""
         return pb.VersionResponse(
             version=_API_VERSION,
@@ -40,36 +35,30 @@ class RuntimeService(RuntimeServiceServicer):
             runtime_api_version=_API_VERSION,
         )
 
-    async def Status(self, _: pb.StatusRequest, __: _Context) -> pb.StatusResponse:
+    async def Status(self, _: pb.StatusRequest) -> pb.StatusResponse:
         """Return the conditions `RuntimeReady` and `NetworkReady`."""
         problem = self._runtime.network_problem()
         network = pb.RuntimeCondition(type="NetworkReady", status=not problem, message=problem)
         ready = pb.RuntimeCondition(type="RuntimeReady", status=True)
         return pb.StatusResponse(status=pb.RuntimeStatus(conditions=[ready, network]))
 
-    async def RuntimeConfig(
-        self, _: pb.RuntimeConfigRequest, __: _Context
-    ) -> pb.RuntimeConfigResponse:
+    async def RuntimeConfig(self, _: pb.RuntimeConfigRequest) -> pb.RuntimeConfigResponse:
         """Return no cgroup driver: pods have no cgroups here."""
         return pb.RuntimeConfigResponse()
 
-    async def RunPodSandbox(
-        self, request: pb.RunPodSandboxRequest, _: _Context
-    ) -> pb.RunPodSandboxResponse:
+    async def RunPodSandbox(self, request: pb.RunPodSandboxRequest) -> pb.RunPodSandboxResponse:
         """Start a sandbox."""
         sandbox = await self._runtime.run_sandbox(request.config, request.runtime_handler)
         return pb.RunPodSandboxResponse(pod_sandbox_id=sandbox.id)
 
-    async def StopPodSandbox(
-        self, request: pb.StopPodSandboxRequest, _: _Context
-    ) -> pb.StopPodSandboxResponse:
+    async def StopPodSandbox(self, request: pb.StopPodSandboxRequest) -> pb.StopPodSandboxResponse:
         """Stop a sandbox, if it exists."""
         if sandbox := self._runtime.sandboxes.get(request.pod_sandbox_id):
             await self._runtime.stop_sandbox(sandbox)
         return pb.StopPodSandboxResponse()
 
     async def RemovePodSandbox(
-        self, request: pb.RemovePodSandboxRequest, _: _Context
+        self, request: pb.RemovePodSandboxRequest
     ) -> pb.RemovePodSandboxResponse:
         """Remove a sandbox, if it exists."""
         if sandbox := self._runtime.sandboxes.get(request.pod_sandbox_id):
@@ -77,15 +66,13 @@ class RuntimeService(RuntimeServiceServicer):
         return pb.RemovePodSandboxResponse()
 
     async def PodSandboxStatus(
-        self, request: pb.PodSandboxStatusRequest, _: _Context
+        self, request: pb.PodSandboxStatusRequest
     ) -> pb.PodSandboxStatusResponse:
         """Return the status of a sandbox."""
         sandbox = self._get_sandbox(request.pod_sandbox_id)
         return pb.PodSandboxStatusResponse(status=statuses.sandbox_status(sandbox))
 
-    async def ListPodSandbox(
-        self, request: pb.ListPodSandboxRequest, _: _Context
-    ) -> pb.ListPodSandboxResponse:
+    async def ListPodSandbox(self, request: pb.ListPodSandboxRequest) -> pb.ListPodSandboxResponse:
         """Return the sandboxes that match the filter."""
         selector = request.filter
         sandboxes = [
@@ -101,7 +88,7 @@ class RuntimeService(RuntimeServiceServicer):
         return pb.ListPodSandboxResponse(items=sandboxes)
 
     async def CreateContainer(
-        self, request: pb.CreateContainerRequest, _: _Context
+        self, request: pb.CreateContainerRequest
     ) -> pb.CreateContainerResponse:
         """Create a container in a sandbox."""
         sandbox = self._get_sandbox(request.pod_sandbox_id)
@@ -109,23 +96,19 @@ class RuntimeService(RuntimeServiceServicer):
             container_id=self._runtime.create(sandbox, request.config).id
         )
 
-    async def StartContainer(
-        self, request: pb.StartContainerRequest, _: _Context
-    ) -> pb.StartContainerResponse:
+    async def StartContainer(self, request: pb.StartContainerRequest) -> pb.StartContainerResponse:
         """Start a container."""
         await self._runtime.start(self._get_container(request.container_id))
         return pb.StartContainerResponse()
 
-    async def StopContainer(
-        self, request: pb.StopContainerRequest, _: _Context
-    ) -> pb.StopContainerResponse:
+    async def StopContainer(self, request: pb.StopContainerRequest) -> pb.StopContainerResponse:
         """Stop a container, if it exists."""
         if container := self._runtime.containers.get(request.container_id):
             await container.stop(request.timeout)
         return pb.StopContainerResponse()
 
     async def RemoveContainer(
-        self, request: pb.RemoveContainerRequest, _: _Context
+        self, request: pb.RemoveContainerRequest
     ) -> pb.RemoveContainerResponse:
         """Remove a container, if it exists."""
         if container := self._runtime.containers.get(request.container_id):
@@ -133,15 +116,13 @@ class RuntimeService(RuntimeServiceServicer):
         return pb.RemoveContainerResponse()
 
     async def UpdateContainerResources(
-        self, request: pb.UpdateContainerResourcesRequest, _: _Context
+        self, request: pb.UpdateContainerResourcesRequest
     ) -> pb.UpdateContainerResourcesResponse:
         """Change the resources of a container."""
         self._get_container(request.container_id).resize(request.linux)
         return pb.UpdateContainerResourcesResponse()
 
-    async def ListContainers(
-        self, request: pb.ListContainersRequest, _: _Context
-    ) -> pb.ListContainersResponse:
+    async def ListContainers(self, request: pb.ListContainersRequest) -> pb.ListContainersResponse:
         """Return the containers that match the filter."""
         selector = request.filter
         containers = [
@@ -154,49 +135,47 @@ class RuntimeService(RuntimeServiceServicer):
         return pb.ListContainersResponse(containers=containers)
 
     async def ContainerStatus(
-        self, request: pb.ContainerStatusRequest, _: _Context
+        self, request: pb.ContainerStatusRequest
     ) -> pb.ContainerStatusResponse:
         """Return the status of a container."""
         container = self._get_container(request.container_id)
         return pb.ContainerStatusResponse(status=statuses.container_status(container))
 
     async def ReopenContainerLog(
-        self, request: pb.ReopenContainerLogRequest, _: _Context
+        self, request: pb.ReopenContainerLogRequest
     ) -> pb.ReopenContainerLogResponse:
         """Reopen a container's log file after it was rotated."""
         self._get_container(request.container_id).reopen_log()
         return pb.ReopenContainerLogResponse()
 
-    async def ExecSync(self, request: pb.ExecSyncRequest, _: _Context) -> pb.ExecSyncResponse:
+    async def ExecSync(self, request: pb.ExecSyncRequest) -> pb.ExecSyncResponse:
         """Run a command in a container."""
         container = self._get_running_container(request.container_id)
         code, output = await self._runtime.run_command(container, request.cmd, request.timeout)
         return pb.ExecSyncResponse(stdout=output["stdout"], stderr=output["stderr"], exit_code=code)
 
-    async def Exec(self, request: pb.ExecRequest, _: _Context) -> pb.StreamResponse:
+    async def Exec(self, request: pb.ExecRequest) -> pb.StreamResponse:
         """Return a streaming URL that runs a command in a container."""
         self._get_running_container(request.container_id)
         return pb.StreamResponse(url=self._streaming.offer(request))
 
-    async def Attach(self, request: pb.AttachRequest, _: _Context) -> pb.StreamResponse:
+    async def Attach(self, request: pb.AttachRequest) -> pb.StreamResponse:
         """Return a streaming URL that attaches to a container."""
         self._get_running_container(request.container_id)
         return pb.StreamResponse(url=self._streaming.offer(request))
 
-    async def PortForward(self, request: pb.PortForwardRequest, _: _Context) -> pb.StreamResponse:
+    async def PortForward(self, request: pb.PortForwardRequest) -> pb.StreamResponse:
         """Return a streaming URL that forwards ports of a sandbox."""
         self._get_sandbox(request.pod_sandbox_id)
         return pb.StreamResponse(url=self._streaming.offer(request))
 
-    async def ContainerStats(
-        self, request: pb.ContainerStatsRequest, _: _Context
-    ) -> pb.ContainerStatsResponse:
+    async def ContainerStats(self, request: pb.ContainerStatsRequest) -> pb.ContainerStatsResponse:
         """Return the resource usage of a container."""
         container = self._get_container(request.container_id)
         return pb.ContainerStatsResponse(stats=statuses.container_stats(container))
 
     async def ListContainerStats(
-        self, request: pb.ListContainerStatsRequest, _: _Context
+        self, request: pb.ListContainerStatsRequest
     ) -> pb.ListContainerStatsResponse:
         """Return the resource usage of running containers."""
         selector = request.filter
@@ -207,7 +186,7 @@ class RuntimeService(RuntimeServiceServicer):
         return pb.ListContainerStatsResponse(stats=map(statuses.container_stats, running))
 
     async def GetContainerEvents(
-        self, _: pb.GetEventsRequest, __: _Context
+        self, _: pb.GetEventsRequest
     ) -> AsyncIterator[pb.ContainerEventResponse]:
         """Stream container events."""
         async for event in self._runtime.events.follow():

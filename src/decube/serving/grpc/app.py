@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from decube.access.users import ANONYMOUS
 from decube.kit.grpc.status import StatusCode
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
     from decube.access.guard import Guard
     from decube.serving.grpc.dependencies import GrpcOptions
-    from decube.serving.grpc.router import GrpcRouter
     from decube.serving.rest.asgi import Receive, Scope, Send
     from decube.serving.rest.transport.exchange import Exchange
 
@@ -34,11 +33,19 @@ _NOT_GRPC_HEADERS: Final = (
 )
 
 
+class CallRouter(Protocol):
+    """The handlers of a server."""
+
+    async def serve(self, path: str, context: CallContext) -> None:
+        """Run the handler of a call, and end the call with OK. Raises only `CallError`."""
+        ...
+
+
 class GrpcApplication:
     """Serves calls. Their limits and deadlines also apply while they wait for the router."""
 
     def __init__(
-        self, ensure_router: Callable[[], Awaitable[GrpcRouter]], options: GrpcOptions, guard: Guard
+        self, ensure_router: Callable[[], Awaitable[CallRouter]], options: GrpcOptions, guard: Guard
     ) -> None:
         self._ensure_router = ensure_router
         self._options = options

@@ -13,9 +13,6 @@ import math
 from typing import TYPE_CHECKING, TypedDict
 
 import structlog
-from google.protobuf.any_pb2 import Any as AnyMessage
-from google.protobuf.duration_pb2 import Duration
-from google.rpc import error_details_pb2, status_pb2
 
 from decube.kit.errors import (
     AlreadyExists,
@@ -29,9 +26,12 @@ from decube.kit.errors import (
     status_codes_for_error,
 )
 from decube.kit.grpc.status import StatusCode
+from decube.pb.grpc import status_pb2
 from decube.serving.grpc.wire import CallError
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from google.protobuf.message import Message
 
 _log = structlog.get_logger("decube.api.grpc")
@@ -69,21 +69,16 @@ def to_call_error(error: Exception) -> CallError:
     elif status_codes_for_error(error).http_status == _SERVER_ERROR:
         _log.error("call failed", error=error.message)
     code = StatusCode[status_codes_for_error(error).grpc_code]
-    status = status_pb2.Status(code=code, message=error.message, details=_details(error))
+    status = status_pb2.Status(code=code, message=error.message)
+    for detail in _details(error):
+        status.details.add().Pack(detail)
     return CallError(code, error.message, status.SerializeToString())
 
 
-def _details(error: DecubeError) -> list[AnyMessage]:
+def _details(error: DecubeError) -> Iterator[Message]:
     metadata = {name: str(value) for name, value in error.details.items()}
-    info = error_details_pb2.ErrorInfo(reason=error.code, domain=ERROR_DOMAIN, metadata=metadata)
-    details = [_pack_as_any(info)]
+    yield status_pb2.ErrorInfo(reason=error.code, domain=ERROR_DOMAIN, metadata=metadata)
     if isinstance(error, Unavailable) or (isinstance(error, Exhausted) and error.retry_after_s):
-        delay = Duration(seconds=math.ceil(error.retry_after_s))
-        details.append(_pack_as_any(error_details_pb2.RetryInfo(retry_delay=delay)))
-    return details
-
-
-def _pack_as_any(message: Message) -> AnyMessage:
-    wrapped = AnyMessage()
-    wrapped.Pack(message)
-    return wrapped
+        retry = status_pb2.RetryInfo()
+        retry.retry_delay.seconds = math.ceil(error.retry_after_s)
+        yield retry

@@ -10,11 +10,10 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from grpc_health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
-
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.grpc.status import StatusCode
 from decube.kit.tasks import cancel_and_wait
+from decube.pb.grpc.health_pb2 import HealthCheckRequest, HealthCheckResponse
 from decube.serving.grpc.context import decode_request
 from decube.serving.grpc.wire import CallError
 
@@ -40,7 +39,7 @@ class ServingHealth:
         self._services = {_WHOLE_SERVER, *services}
         self._clock = clock
         self._polling: asyncio.Task[None] | None = None
-        self._status: int = HealthCheckResponse.NOT_SERVING
+        self._status = HealthCheckResponse.NOT_SERVING
         self._changed = asyncio.Event()
         self._is_stopped = False
 

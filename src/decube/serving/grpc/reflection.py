@@ -5,15 +5,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from google.protobuf.descriptor_pool import Default
-from grpc_reflection.v1alpha.reflection_pb2 import ServerReflectionRequest, ServerReflectionResponse
 
 from decube.kit.grpc.status import StatusCode
+from decube.pb import GRPC_POOL
+from decube.pb.grpc.reflection_pb2 import ServerReflectionRequest, ServerReflectionResponse
 from decube.serving.grpc.context import decode_request
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from google.protobuf.descriptor import FileDescriptor
+    from google.protobuf.descriptor_pool import DescriptorPool
 
     from decube.serving.grpc.context import CallContext, Handler
 
@@ -35,16 +37,27 @@ class Reflection:
             request = decode_request(ServerReflectionRequest, content)
             response = ServerReflectionResponse(original_request=request)
             try:
-                self._fill_response(request, response)
+                self._fill_from_any_pool(request, response)
             except KeyError:
                 _set_error(response, StatusCode.NOT_FOUND, "not found")
             await context.send(response)
 
-    def _fill_response(
+    def _fill_from_any_pool(
         self, request: ServerReflectionRequest, response: ServerReflectionResponse
     ) -> None:
+        """Search gRPC's standard messages, then DeCube's."""
+        try:
+            self._fill_response(request, response, GRPC_POOL)
+        except KeyError:
+            self._fill_response(request, response, Default())
+
+    def _fill_response(
+        self,
+        request: ServerReflectionRequest,
+        response: ServerReflectionResponse,
+        pool: DescriptorPool,
+    ) -> None:
         """Add what the request asks for. Raises `KeyError` for an unknown name."""
-        pool = Default()
         match request.WhichOneof("message_request"):
             case "list_services":
                 for name in self._services:

@@ -15,12 +15,14 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from decube.access.guard import OpenGuard
 from decube.kit.clock import SystemClock
 from decube.kit.grpc.status import StatusCode
 from decube.kit.net.addresses import ALL_INTERFACES, Address
 from decube.kit.process.installed_package import installed_package
 from decube.kit.tasks import cancel_and_wait
 from decube.serving.grpc.app import METADATA_BYTES_MAX, GrpcApplication
+from decube.serving.grpc.dependencies import GrpcOptions
 from decube.serving.grpc.metrics import GrpcMetrics
 from decube.serving.grpc.wire import CallError
 from decube.serving.open_streams import OpenStreams
@@ -32,7 +34,10 @@ from decube.serving.rest.transport.listener import (
 )
 
 if TYPE_CHECKING:
-    from decube.serving.grpc.dependencies import GrpcDependencies, GrpcOptions
+    from pathlib import Path
+
+    from decube.serving.grpc.app import CallRouter
+    from decube.serving.grpc.dependencies import GrpcDependencies
     from decube.serving.grpc.router import GrpcRouter
 
 _log = structlog.get_logger("decube.api.grpc")
@@ -122,6 +127,19 @@ class GrpcServer:
         self._listeners.append(listener)
         self._dependencies.port_metrics.add("grpc", listener)
         return bound
+
+
+def serve_on_socket(path: Path, router: CallRouter, message_bytes_max: int) -> HttpListener:
+    """Serve calls on a Unix socket that only this user can reach. Raises `OSError`."""
+
+    async def ensure_router() -> CallRouter:
+        return router
+
+    options = GrpcOptions(listen=Address("localhost", 0), message_bytes_max=message_bytes_max)
+    application = GrpcApplication(ensure_router, options, OpenGuard())
+    listener = HttpListener(application, _listener_options(options.listen, options))
+    listener.start_on_socket(path)
+    return listener
 
 
 async def _hosts_to_bind(address: Address) -> list[str]:

@@ -139,6 +139,13 @@ class HttpListener:
                 owner_descriptor = None
             return Address(options.listen.host, listeners[0].getsockname()[1])
 
+    def start_on_socket(self, path: Path) -> None:
+        """Like `start`, on a private Unix socket instead of the address. The caller removes it."""
+        with bind_private_socket(path) as listener:
+            listener.listen(BACKLOG)
+            server = _native.HttpServer.start(self._options, None, listener.fileno(), None)
+        self._dispatchers.append(_Dispatcher(self._app, server))
+
     def _open_owner_socket(self) -> socket.socket | None:
         """Open the owner's Unix socket, or log a warning if the file system has no sockets."""
         path = self._options.owner_socket
