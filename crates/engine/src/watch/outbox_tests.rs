@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-#[path = "../../tests/support/notifier.rs"]
+#[path = "../../tests/it/support/notifier.rs"]
 mod notifier;
 
 use notifier::Notifier;

@@ -1,4 +1,4 @@
-//! Tests of the codec alone. `tests/dumps.rs` tests dumps of a running store.
+//! Tests of the codec alone. `tests/it/dumps.rs` tests dumps of a running store.
 
 use std::time::Duration;
 

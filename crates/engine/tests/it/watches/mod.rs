@@ -1,0 +1,5 @@
+//! The events that watchers receive.
+
+mod client;
+mod compactions;
+mod events;
