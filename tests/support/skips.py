@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections import Counter
 from typing import TYPE_CHECKING
 
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Apply `@pytest.mark.requires("tool", ...)` before any fixture starts."""
+    os.environ["PYTEST_CURRENT_TEST"] = item.nodeid  # pytest sets it only after this hook.
     for marker in item.iter_markers("requires"):
         for name in marker.args:
             require(name)

@@ -35,6 +35,9 @@ SKIP_PREFIX: Final = "needs "
 _PEERS: Final = ROOT / "tools" / "peers"
 _CGROUP_V2: Final = Path("/sys/fs/cgroup/cgroup.controllers")
 _OPEN_FILES: Final = 5_500
+_QUICK_TESTS: Final = ("tests/unit/", "tests/property/")
+_PREREQUISITES: Final = ("cc", "Swagger UI")
+"""What a machine has after `make build`. The quick tests may need nothing else."""
 
 
 class Tool(NamedTuple):
@@ -46,10 +49,13 @@ class Tool(NamedTuple):
 
 def require(name: str) -> Path:
     """Return the path of a tool of `TOOLS`, or skip the test. In the gate, fail it."""
+    install = TOOLS[name].install
+    is_quick = os.environ.get("PYTEST_CURRENT_TEST", "").startswith(_QUICK_TESTS)
+    if is_quick and install and name not in _PREREQUISITES:
+        pytest.fail(f"`make test` must not need {name}: move this test to tests/integration")
     found = _find(name)
     if found is not None:
         return found
-    install = TOOLS[name].install
     if install and is_strict():
         pytest.fail(f"the gate needs {name}: {install}", pytrace=False)
     pytest.skip(SKIP_PREFIX + name)  # noqa: TID251 - this is the one place

@@ -7,14 +7,11 @@ from __future__ import annotations
 
 import re
 import shlex
-import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-import pytest
 import yaml
 from tests.support.processes.systemd_unit import unit_settings
-from tests.support.tools import require
 
 from decube.cli.command_list import app
 from decube.config.load import load
@@ -34,7 +31,6 @@ CLUSTER_UNIT = DEPLOY / "systemd" / "decube-cluster.service"
 PORTS = {2379, 2380, 8080, 9090}
 GOSSIP_PORT = 7980
 SECRET = {"DECUBE_REPLICATION_TOKEN": "a secret"}
-EXPOSURE_MAX = 2.0
 
 
 def instructions() -> list[tuple[str, str]]:
@@ -106,22 +102,6 @@ def test_the_unit_of_a_manager_has_a_valid_command_and_file() -> None:
     assert file.data_dir == f"/var/lib/{unit['StateDirectory'][0]}"
     assert file.required_cluster_size == len(file.discovery.initial_peers)
     assert keys_without_effect(file) == []
-
-
-@pytest.mark.parametrize("unit_file", [UNIT, CLUSTER_UNIT], ids=lambda path: path.stem)
-def test_systemd_accepts_the_unit_and_rates_it_as_safe(tmp_path: Path, unit_file: Path) -> None:
-    tool = require("systemd-analyze")
-    # The program of the unit is not installed here.
-    unit = tmp_path / unit_file.name
-    unit.write_text(unit_file.read_text().replace("/opt/decube/bin/decube", "/bin/true"))
-    verified = subprocess.run([tool, "verify", unit], capture_output=True, text=True, check=False)
-    assert (verified.returncode, verified.stderr) == (0, "")
-    report = subprocess.run(
-        [tool, "security", "--offline=true", unit], capture_output=True, text=True, check=False
-    ).stdout
-    level = re.search(r"exposure level for \S+: ([0-9.]+)", report)
-    assert level is not None, report
-    assert float(level[1]) <= EXPOSURE_MAX
 
 
 def test_the_image_has_valid_settings_commands_and_ports() -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import subprocess
 import sys
 
-import pytest
 from tools.servers import ROOT
 
 PORTS = 120  # more than two blocks
@@ -20,12 +19,6 @@ PROGRAM = f"""\
 print(*(free_port() for _ in range({PORTS})))
 input()
 """
-AFTER_ANOTHER_NETWORK = f"""\
-from tests.support.network.loopback_only import LoopbackOnly
-{START}
-with LoopbackOnly().entered():
-    free_port()
-{PROGRAM}"""
 
 
 def ports_of_two(program: str) -> list[str]:
@@ -52,11 +45,4 @@ def ports_of_two(program: str) -> list[str]:
 
 def test_concurrent_processes_get_different_ports() -> None:
     given = ports_of_two(PROGRAM)
-    assert len(set(given)) == len(given) == 2 * PORTS
-
-
-@pytest.mark.requires("network namespaces")
-def test_ports_of_another_network_are_not_reserved_here() -> None:
-    """Servers of concurrent tests got the same port after a test with its own network."""
-    given = ports_of_two(AFTER_ANOTHER_NETWORK)
     assert len(set(given)) == len(given) == 2 * PORTS

@@ -18,6 +18,7 @@ from tests.support.etcd_clusters.managed_cluster import managed_cluster
 from tests.support.node import DECUBE, NodeProcess
 from tests.support.peers import etcd_of
 from tests.support.processes.systemd_unit import command_under, unit_settings
+from tests.support.tools import require
 from tests.support.waiting import wait_until
 from tools.ports import free_port
 
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 
 DEPLOY = Path(__file__).resolve().parents[3] / "deploy"
 UNIT = DEPLOY / "systemd" / "decube.service"
+EXPOSURE_MAX = 2.0
 UNHEALTHY = 7
 
 
@@ -159,3 +161,21 @@ def test_a_long_outage_of_etcd_does_not_exhaust_the_restarts(tmp_path: Path) -> 
         code = node.running.wait(60)
     assert unit["Restart"] == ["on-failure"]
     assert str(code) not in shlex.split(unit["RestartPreventExitStatus"][0])
+
+
+@pytest.mark.parametrize(
+    "unit_file", [UNIT, UNIT.with_stem("decube-cluster")], ids=lambda path: path.stem
+)
+def test_systemd_accepts_the_unit_and_rates_it_as_safe(tmp_path: Path, unit_file: Path) -> None:
+    tool = require("systemd-analyze")
+    # The program of the unit is not installed here.
+    unit = tmp_path / unit_file.name
+    unit.write_text(unit_file.read_text().replace("/opt/decube/bin/decube", "/bin/true"))
+    verified = subprocess.run([tool, "verify", unit], capture_output=True, text=True, check=False)
+    assert (verified.returncode, verified.stderr) == (0, "")
+    report = subprocess.run(
+        [tool, "security", "--offline=true", unit], capture_output=True, text=True, check=False
+    ).stdout
+    level = re.search(r"exposure level for \S+: ([0-9.]+)", report)
+    assert level is not None, report
+    assert float(level[1]) <= EXPOSURE_MAX

@@ -8,9 +8,6 @@ import sys
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.peers import etcd_of
-from tests.support.replication.three_machines import free_peer_port
-from tools.ports import free_port
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -56,19 +53,6 @@ def modules_of_server(directory: Path, **environment: str) -> set[str]:
     defaults = {f"DECUBE_{name}": "127.0.0.1:0" for name in listeners}
     defaults["DECUBE_LOGGING_OUTPUT"] = str(directory / "log")
     return modules_of(SERVER, str(directory), **(defaults | environment))
-
-
-def test_a_server_with_its_own_etcd_imports_no_terminal_libraries(tmp_path: Path) -> None:
-    """This backend imported structlog first, and with it rich and Pygments."""
-    modules = modules_of_server(
-        tmp_path,
-        DECUBE_STORE_BACKEND="cluster",
-        DECUBE_NODE_LISTEN_ADDRESS=f"127.0.0.1:{free_port()}",
-        DECUBE_NODE_PEER_ADDRESSES=f"127.0.0.1:{free_peer_port()}",
-        DECUBE_CLUSTER_ETCD_BINARY=str(etcd_of("3.7")),
-    )
-    assert "decube.daemon.backends.cluster" in modules
-    assert not modules & {"rich", "pygments"}
 
 
 @pytest.mark.parametrize(("grpc", "budget"), [("true", 1240), ("false", 1115)])

@@ -15,9 +15,12 @@ if TYPE_CHECKING:
 NEEDS_A_TOOL = '@pytest.mark.requires("zsh")\ndef test_it(): pass'
 
 
-def run(directory: Path, test: str, *, is_gate: bool) -> subprocess.CompletedProcess[str]:
+def run(
+    directory: Path, test: str, *, is_gate: bool, folder: str = "."
+) -> subprocess.CompletedProcess[str]:
     """Run a test on a machine that has no programs."""
-    (directory / "test_it.py").write_text(f"import pytest\n{test}\n")
+    (directory / folder).mkdir(parents=True, exist_ok=True)
+    (directory / folder / "test_it.py").write_text(f"import pytest\n{test}\n")
     environment = {
         **os.environ,
         "PATH": str(directory),
@@ -48,3 +51,9 @@ def test_any_other_skip_fails(tmp_path: Path) -> None:
     done = run(tmp_path, 'def test_it(): pytest.skip("later")', is_gate=False)
     assert done.returncode == 1
     assert "only require() of tests/support/tools.py may skip" in done.stdout
+
+
+def test_a_unit_test_may_not_need_a_tool(tmp_path: Path) -> None:
+    done = run(tmp_path, NEEDS_A_TOOL, is_gate=False, folder="tests/unit")
+    assert done.returncode == 1
+    assert "`make test` must not need zsh" in done.stdout

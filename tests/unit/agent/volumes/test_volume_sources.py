@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import shutil
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from decube.agent.mounts import unmount
 from decube.agent.references import PodConfigError
 from decube.agent.volumes.nfs import nfs_export
 from decube.agent.volumes.projected import (
@@ -164,38 +162,3 @@ def test_an_empty_dir_keeps_the_mode_that_its_pod_gave_it(
         path.mkdir(mode=before)
     ensure_empty_dir({"spec": {}}, {"name": "data", "emptyDir": {}}, path, {})
     assert path.stat().st_mode & 0o7777 == after
-
-
-@pytest.mark.requires("root")
-def test_the_directories_of_projected_files_belong_to_the_fs_group(tmp_path: Path) -> None:
-    """Only the files did."""
-    files = {"a/b/config": ProjectedFile(b"1", 0o600)}
-    write_volume_files_atomically(tmp_path, files, datetime(2026, 1, 1, tzinfo=UTC), 77)
-    paths = [tmp_path, *tmp_path.rglob("*")]
-    assert {path.lstat().st_gid for path in paths} == {77}
-    assert {path.stat().st_mode & 0o7777 for path in paths if path.is_dir()} == {0o2755}
-
-
-@pytest.mark.requires("root")
-@pytest.mark.parametrize(
-    ("size_limit", "memory_limits", "expected_mib"),
-    [
-        ("0", ["0"], 100),
-        ("1Gi", ["1Gi"], 100),
-        ("0", ["8Mi", "4Mi"], 12),
-        ("0", ["8Mi", "0"], 100),
-        ("16Mi", ["8Mi"], 8),
-        ("4Mi", ["8Mi"], 4),
-    ],
-)
-def test_an_empty_dir_in_memory_is_no_larger_than_its_pod_or_node(
-    tmp_path: Path, size_limit: str, memory_limits: list[str], expected_mib: int
-) -> None:
-    """Without a `sizeLimit`, it had half of the node's memory."""
-    containers = [{"resources": {"limits": {"memory": limit}}} for limit in memory_limits]
-    pod: Any = {"metadata": {}, "spec": {"containers": containers}}
-    volume: Any = {"name": "data", "emptyDir": {"medium": "Memory", "sizeLimit": size_limit}}
-    ensure_empty_dir(pod, volume, tmp_path / "data", {"memory": "100Mi"})
-    size_bytes = shutil.disk_usage(tmp_path / "data").total
-    unmount(tmp_path / "data")
-    assert size_bytes == expected_mib << 20

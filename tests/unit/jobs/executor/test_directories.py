@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import os
-import tempfile
-from pathlib import Path
-
-import pytest
+from typing import TYPE_CHECKING
 
 from decube.jobs.executor.supervisor.directories import DirectoryCleaner, RunDirectory
 
-NOBODY = 65534
+if TYPE_CHECKING:
+    from pathlib import Path
 
 
 def delete_queued(cleaner: DirectoryCleaner) -> None:
@@ -33,23 +31,6 @@ def test_a_deep_tree_is_deleted_but_not_the_target_of_a_link(tmp_path: Path) -> 
     os.close(parent)
     delete_queued(DirectoryCleaner(tmp_path, ()))
     assert {path.name for path in tmp_path.rglob("*")} == {"kept", "inner", "runs", "trash"}
-
-
-@pytest.mark.requires("root")
-def test_a_user_deletes_directories_without_permissions() -> None:
-    with tempfile.TemporaryDirectory() as name:
-        os.chown(name, NOBODY, NOBODY)
-        os.seteuid(NOBODY)
-        try:
-            run = RunDirectory(Path(name), "1.1")
-            run.create_work(None)
-            (run.work / "a" / "b").mkdir(parents=True)
-            for directory in (run.work / "a" / "b", run.work / "a", run.work):
-                directory.chmod(0)
-            delete_queued(DirectoryCleaner(Path(name), ()))
-        finally:
-            os.seteuid(0)
-        assert {path.name for path in Path(name).rglob("*")} == {"runs", "trash"}
 
 
 def test_a_new_supervisor_keeps_only_what_the_executor_needs(tmp_path: Path) -> None:

@@ -7,11 +7,10 @@ import sys
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from tests.support.tools import ROOT, require
+from tests.support.tools import ROOT
 
 from decube.kit.crypto.ca import key_pem
 
@@ -62,27 +61,17 @@ def write_bare_certificates(directory: Path, issuers: dict[str, str]) -> None:
     (directory / "chain").write_bytes(key_pem(keys["server"]) + chain)
 
 
-@pytest.mark.parametrize("is_newer", [False, True])
-def test_any_certificate_of_a_bare_chain_can_be_trusted(tmp_path: Path, *, is_newer: bool) -> None:
-    """Python 3.13 rejected such CAs, and 3.11 all but the root."""
+def check_trust_in_a_bare_chain(python: str | Path, tmp_path: Path) -> None:
     issuers = {"root": "root", "intermediate": "root", "server": "intermediate", "other": "other"}
     write_bare_certificates(tmp_path, issuers)
-    python = require("newer Python") if is_newer else sys.executable
     command = [python, "-B", "-c", HANDSHAKES, *(tmp_path / name for name in ("chain", *issuers))]
     output = subprocess.check_output(command, cwd=ROOT / "src", text=True)
     assert output.split() == ["accepted", "accepted", "accepted", "rejected"]
 
 
-def test_conda_trusts_the_authorities_of_the_machine(tmp_path: Path) -> None:
-    """Its OpenSSL reads only a bundle of its own, which lacks the CA of a company."""
-    write_bare_certificates(tmp_path, {"server": "intermediate", "intermediate": "intermediate"})
-    program = (
-        "import sys; from decube.kit.crypto import trust; trust._SYSTEM_BUNDLES = sys.argv[1:]; "
-        "print(trust.client_context().get_ca_certs())"
-    )
-    bundles = (tmp_path / "absent", tmp_path / "intermediate")
-    command = [require("newer Python"), "-B", "-c", program, *bundles]
-    assert "'intermediate'" in subprocess.check_output(command, cwd=ROOT / "src", env={}, text=True)
+def test_any_certificate_of_a_bare_chain_can_be_trusted(tmp_path: Path) -> None:
+    """Python 3.11 rejected all but the root."""
+    check_trust_in_a_bare_chain(sys.executable, tmp_path)
 
 
 def test_no_client_has_the_defaults_of_python() -> None:

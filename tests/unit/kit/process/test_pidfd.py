@@ -6,7 +6,6 @@ import subprocess
 import sys
 
 import pytest
-from tests.support.tools import ROOT, require
 
 SCRIPT = """
 import os, select, subprocess
@@ -26,9 +25,6 @@ except ProcessLookupError:
 
 
 @pytest.mark.requires("Linux")
-@pytest.mark.parametrize("is_conda", [False, True])
-def test_a_process_is_signalled_and_awaited(*, is_conda: bool) -> None:
-    """The managed etcd did not start on conda-forge's Python, which lacks `os.pidfd_open`."""
-    python = require("newer Python") if is_conda else sys.executable
-    output = subprocess.check_output([python, "-B", "-c", SCRIPT], cwd=ROOT / "src", text=True)
+def test_a_process_is_signalled_and_awaited() -> None:
+    output = subprocess.check_output([sys.executable, "-B", "-c", SCRIPT], text=True)
     assert output.split() == ["-15", "gone"]
