@@ -32,8 +32,10 @@ from decube.jobs.protocol import (
     Work,
     WorkRequest,
 )
+from decube.jobs.runs.ids import RunIdGenerator
 from decube.jobs.types import Task
 from decube.kit.boot_clock import seconds_since_boot
+from decube.kit.clock import SystemClock
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -84,6 +86,8 @@ class JobServer:
         self.ttl_s = 0
         """With 0, the fake is a server of release a9347073."""
         self.runs: dict[str, FakeRun] = {}
+        # A new supervisor kills processes by their run id, also those of concurrent tests.
+        self._run_ids = RunIdGenerator(SystemClock())
         self.sessions: dict[str, tuple[str, float]] = {}
         """The name of each session's executor, and when it ends."""
         self.registrations: list[Registration] = []
@@ -115,7 +119,7 @@ class JobServer:
     ) -> FakeRun:
         """Queue a run."""
         with self._changed:
-            run_id = str(10**18 + len(self.runs))
+            run_id = self._run_ids.new()
             task = Task(command=command, **fields)
             run = self.runs[run_id] = FakeRun(run_id, task, environment or {}, secret_names)
             self._changed.notify_all()
