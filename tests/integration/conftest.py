@@ -2,31 +2,22 @@
 
 from __future__ import annotations
 
-import re
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.integration.reruns import RERUNS
 
 if TYPE_CHECKING:
     from collections.abc import Generator
 
-DIRECTORY = Path(__file__).parent
-# In tests of crashes, fencing and durability, a rare failure is the bug that they look for. They
-# are known by the words in their paths and names, so that a new one cannot forget a marker.
-NEVER_RERUN = re.compile(
-    r"crash|kill|power|(?<!de)fault|interrupt|outage|robustness|rounds"
-    r"|fenc|leader|paused|promot|takeover|failover|split|partition"
-    r"|durab|surviv|acknowledged|restore"
-)
 HAS_FAILED = pytest.StashKey[bool]()
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Repeat a failed test once. The summary lists it as RERUN: an unreliable test is a bug."""
+    """Repeat a listed test once if it fails. The summary shows it as RERUN."""
     for item in items:
-        if item.path.is_relative_to(DIRECTORY) and not NEVER_RERUN.search(item.nodeid):
-            item.add_marker(pytest.mark.flaky(reruns=1, rerun_except="CrashedError"))
+        if item.nodeid.removeprefix("tests/integration/").partition("[")[0] in RERUNS:
+            item.add_marker(pytest.mark.flaky(reruns=1, rerun_except="CrashedError"))  # noqa: TID251
 
 
 @pytest.hookimpl(wrapper=True)

@@ -1,4 +1,4 @@
-"""The second attempt of an integration test finds nothing of the first, and has a time limit."""
+"""Only listed tests run again. The second attempt finds nothing of the first, and has a limit."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import subprocess
 import sys
 from typing import TYPE_CHECKING
 
+from tests.integration.reruns import RERUNS
 from tests.support.tools import ROOT
 
 if TYPE_CHECKING:
@@ -93,3 +94,20 @@ def test_shared_fixtures_are_set_up_again_only_after_a_failure(tmp_path: Path) -
 def test_a_rerun_that_hangs_reaches_the_time_limit(tmp_path: Path) -> None:
     done = run_pytest(tmp_path, HANGING_RERUN, "timeout", "tests.support.time_limit")
     assert "Failed: Timeout" in done.stdout
+
+
+def test_only_a_listed_test_runs_again(tmp_path: Path) -> None:
+    file, _, listed = next(iter(RERUNS)).partition("::")
+    path = tmp_path / "tests/integration" / file
+    path.parent.mkdir(parents=True)
+    path.write_text(f"def {listed}(): assert False\ndef test_other(): assert False\n")
+    done = run_pytest(tmp_path, "", "tests.integration.conftest")
+    assert "2 failed, 1 rerun" in done.stdout
+
+
+def test_the_list_is_short_and_names_existing_tests_with_reasons() -> None:
+    assert len(RERUNS) <= 10
+    for test, reason in RERUNS.items():
+        file, _, name = test.partition("::")
+        assert f"def {name}(" in (ROOT / "tests/integration" / file).read_text()
+        assert reason
