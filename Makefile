@@ -22,7 +22,12 @@ PEER_FILES := $(filter-out tools/peers/kubestorage/% tools/peers/kubetypes/% too
   tools/peers/tikv/% tools/peers/controller_runtime/% tools/peers/metrics_server/% \
   tools/peers/kubesim/%,$(GO_FILES))
 TEST_PROGRAMS := promtool kubernetes newer-python peers store-under-test
-PYTHON_TEST_NEEDS := build venv web-tools $(TEST_PROGRAMS)
+QUICK_TESTS := tests/unit tests/property
+TOUR       := tests/integration/tour/test_readme.py::test_the_tour_prints_the_shown_output
+# All others but those of `make check`.
+INTEGRATION_TESTS := tests $(addprefix --ignore ,$(QUICK_TESTS) tests/tidy)
+# The Cargo profile of the core. `PROFILE=quick` builds faster after a change, and runs slower.
+PROFILE    := release
 # The data directory of `make up`.
 DATA_DIR   ?= ./.decube
 # The options of `make dev`.
@@ -34,13 +39,13 @@ UNLESS_GATE := test "$${TEST_REQUIRE_TOOLS:-}" != 1
 export UV_PYTHON_DOWNLOADS := never
 export UV_COMPILE_BYTECODE := 1
 
-.PHONY: help dev up build wheel dist check test test-bare test-compat test-slow bench fmt proto peers venv clean rust-test \
-  python-test web-tools runtime-validation store-under-test kine redis programs etcd-3.4 promtool \
+.PHONY: help dev up build wheel dist check test test-integration test-bare test-compat test-slow bench fmt proto \
+  peers venv clean web-tools runtime-validation store-under-test kine redis programs etcd-3.4 promtool \
   conformance conformance-programs test-programs \
   kubernetes newer-python debian-root debian-kernel firewalls containerd-versions nfs-tools
 
 help: ## list these commands
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
+	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-18s %s\n", $$1, $$2}'
 
 dev: build ## build, and try a whole cluster with a demo; Ctrl-C removes it
 	@$(BIN)/decube dev $(OPTIONS)
@@ -49,7 +54,7 @@ up: build ## build, and run a server with its data in ./.decube
 	@DECUBE_NODE_DATA_DIR=$(DATA_DIR) $(BIN)/decube up
 
 # With PYTHONDONTWRITEBYTECODE, as in many containers, each process would compile all its modules.
-build: $(VENV)/.built ## build the command .venv/bin/decube
+build: $(VENV)/.built-$(PROFILE) ## build the command .venv/bin/decube; for work on the Rust core: PROFILE=quick
 	@$(BIN)/python -m compileall -q -j 0 src
 
 wheel: $(VENV)/.build-tools ## build a wheel into dist/
@@ -84,20 +89,29 @@ check: build venv ## format, lint, types, layers, licences, generated files, siz
 	$(BIN)/python tools/kubernetes_stubs.py --check
 	$(BIN)/pytest tests/tidy -q
 
-# Rust's tests mostly wait, so they run beside Python's. Their output comes last.
-test: $(PYTHON_TEST_NEEDS) ## run everything that a change must pass, or one part: PART=jobs
-ifdef PART
-	@$(MAKE) --no-print-directory python-test
-else
-	cargo test $(CRATES) --no-run
-	@log=$$(mktemp); trap 'rm -f "$$log"' EXIT; status=0; \
-	$(MAKE) --no-print-directory rust-test >"$$log" 2>&1 & \
-	$(MAKE) --no-print-directory python-test || status=1; \
-	wait $$! || status=1; \
-	grep -v ' \.\.\. ok$$' "$$log"; exit $$status
-endif
+# Runs Rust's tests $(1) beside Python's $(2), or only Python's of a PART. Rust's output comes last.
+define run_tests
+$(if $(PART),,cargo test $(CRATES) --no-run $(1))
+@log=$$(mktemp); trap 'rm -f "$$log"' EXIT; status=0; \
+$(if $(PART),true,cargo test $(CRATES) $(1)) >"$$log" 2>&1 & \
+PYTHONDONTWRITEBYTECODE= $(BIN)/pytest --dist worksteal -m "not slow" $(2) $(if $(PART),--part $(PART)) || status=1; \
+wait $$! || status=1; \
+grep -v ' \.\.\. ok$$' "$$log" || true; exit $$status
+endef
 
-test-bare: ## run `make test` in a root file system with only the README's prerequisites, as root
+test: build venv $(VENV)/.collected-QUICK_TESTS ## run the unit tests and the README's tour, or one part: PART=jobs
+	$(call run_tests,--lib,-n $$((2 * $$(nproc))) $(if $(PART),,$(TOUR)) $(QUICK_TESTS))
+
+# These tests often wait for their servers, so three processes per core are faster than one. Those of
+# TiKV's client need the stand-in, so plain `cargo test` lists them as ignored. The one other ignored
+# test is for `make test-slow`.
+test-integration: build venv web-tools $(TEST_PROGRAMS) $(VENV)/.collected-INTEGRATION_TESTS ## run the tests with real servers, clients and nodes, or one part: PART=jobs
+	@test -x tools/peers/bin/tikv || { \
+	  echo "test-integration: go is not installed, so TiKV's client is not tested"; $(UNLESS_GATE); }
+	$(call run_tests,--test '*' -- --skip members_that_are_killed_often \
+	  $$(test -x tools/peers/bin/tikv && echo --include-ignored),-n $$((3 * $$(nproc))) $(INTEGRATION_TESTS))
+
+test-bare: ## run `make test` as an ordinary user in a root file system with only the README's prerequisites
 	tools/bare_machine.sh target/bare-machine
 
 test-compat: build venv peers kubernetes promtool $(if $(QUICK),,web-tools) ## run the released commits' tests against today's product: RELEASE=, TESTS=, QUICK=1
@@ -106,22 +120,9 @@ test-compat: build venv peers kubernetes promtool $(if $(QUICK),,web-tools) ## r
 test-programs: $(TEST_PROGRAMS)
 	cargo test $(CRATES) --no-run
 
-# The tests of TiKV's client need the stand-in, so plain `cargo test` lists them as ignored. The one
-# other ignored test is for `make test-slow`.
-rust-test: $(VENV)/.synced peers
-	@test -x tools/peers/bin/tikv || { \
-	  echo "rust-test: go is not installed, so TiKV's client is not tested"; $(UNLESS_GATE); }
-	cargo test $(CRATES) -- --skip members_that_are_killed_often \
-	  $$(test -x tools/peers/bin/tikv && echo --include-ignored)
-
-# Tests often wait for their servers, so three processes per core are faster than one. `make check`
-# runs tests/tidy.
-python-test: $(PYTHON_TEST_NEEDS) $(VENV)/.collected
-	PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -n $$((3 * $$(nproc))) --dist worksteal -m "not slow" --ignore tests/tidy $(if $(PART),--part $(PART))
-
 # Without cached bytecode, each process would rewrite the assertions of all tests.
-$(VENV)/.collected: $(VENV)/.synced | build
-	PYTHONDONTWRITEBYTECODE= $(BIN)/pytest --collect-only -qq --ignore tests/tidy >$@.log || { cat $@.log; exit 1; }
+$(VENV)/.collected-%: $(VENV)/.synced | build
+	PYTHONDONTWRITEBYTECODE= $(BIN)/pytest --collect-only -qq $($*) >$@.log || { cat $@.log; exit 1; }
 	@mv $@.log $@
 
 test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/metrics-server tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/h2spec tools/peers/bin/e2e.test tools/peers/bin/envtest-start tools/peers/bin/csi-provisioner tools/peers/bin/kubesim kubernetes kubernetes-clients programs store-under-test debian-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
@@ -331,10 +332,11 @@ $(VENV)/.synced: $(VENV)/.build-tools
 	@touch $@
 
 # Without --group, maturin may install the group `dev`.
-$(VENV)/.built: $(VENV)/.build-tools $(RUST_FILES) | docs-assets
+$(VENV)/.built-$(PROFILE): $(VENV)/.build-tools $(RUST_FILES) | docs-assets
 	@command -v cargo >/dev/null || { echo "decube needs a Rust toolchain: see https://rustup.rs"; exit 1; }
+	@rm -f $(VENV)/.built-*
 	PATH="$(dir $(abspath $(UV))):$$PATH" VIRTUAL_ENV=$(abspath $(VENV)) \
-	  $(BIN)/maturin develop --release --locked --uv --group build
+	  $(BIN)/maturin develop --profile $(PROFILE) --locked --uv --group build
 	@touch $@
 
 .PHONY: docs-assets

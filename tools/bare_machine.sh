@@ -1,35 +1,43 @@
 #!/usr/bin/env bash
-# Runs a command, by default `make test`, in a root file system that has only the README's
-# prerequisites. The gate installs every tool first, so only this finds a test that needs one
+# Runs a command, by default `make test`, as an ordinary user in a root file system that has only the
+# README's prerequisites. Other machines have more, so only this finds a test that needs a tool
 # without declaring it. It needs root and debootstrap, and tests the last commit.
 #
-#   tools/bare_machine.sh [--with-programs] DIRECTORY [COMMAND...]
+#   tools/bare_machine.sh [--as-root] [--with-programs] DIRECTORY [COMMAND...]
 #
 # --with-programs adds the built programs of tools/peers, as on a machine with Go and micromamba.
 # DIRECTORY keeps the system and the build for the next call.
 set -euo pipefail
 
-programs=
+user=developer programs=
+if [ "${1:-}" = --as-root ]; then user=root; shift; fi
 if [ "${1:-}" = --with-programs ]; then programs=1; shift; fi
-root=$(realpath -m "${1:?usage: $0 [--with-programs] DIRECTORY [COMMAND...]}"); shift
+root=$(realpath -m "${1:?usage: $0 [--as-root] [--with-programs] DIRECTORY [COMMAND...]}"); shift
 [ $# != 0 ] || set -- make test
 source=$(realpath "$(dirname "$0")/..")
-clone=$root/root/decube
+cargo=${CARGO_HOME:-$HOME/.cargo} rustup=${RUSTUP_HOME:-$HOME/.rustup}
+home=$root/home/developer
+clone=$home/decube
 
 if [ ! -d "$root" ]; then
   debootstrap --variant=minbase --include=python3,python3-venv,gcc,libc6-dev,make \
     bookworm "$root.new" >/dev/null
+  chroot "$root.new" useradd --create-home developer
   mv "$root.new" "$root"
 fi
 # How this machine reaches the registries of packages.
 for file in /etc/{hosts,resolv.conf,pip.conf,ssl/certs/ca-certificates.crt}; do
   [ ! -e "$file" ] || cp --dereference --remove-destination "$file" "$root$file"
 done
+mkdir -p "$home/.cargo" "$root"/{old,opt/cargo,opt/rustup}
+[ ! -e "$cargo/config.toml" ] || cp "$cargo/config.toml" "$home/.cargo"
 
+rm -rf "$clone"/tools/peers/{bin,kubernetes}
+chown --recursive root "$home"  # git rejects the repository of another user.
 git init --quiet "$clone"
 git -C "$clone" fetch --quiet "$source" HEAD
 git -C "$clone" reset --quiet --hard FETCH_HEAD
-rm -rf "$clone"/tools/peers/{bin,kubernetes}
+chroot "$root" chown --recursive "$user:" /home/developer
 if [ -n "$programs" ]; then
   for directory in bin kubernetes; do
     cp --archive --link "$source/tools/peers/$directory/." "$clone/tools/peers/$directory"
@@ -38,19 +46,19 @@ fi
 
 # In a chroot, tests could not create user namespaces.
 exec unshare --mount --pid --fork --kill-child bash -ec '
-  root=$1 cargo=${CARGO_HOME:-$HOME/.cargo} rustup=${RUSTUP_HOME:-$HOME/.rustup}; shift
+  root=$1 user=$2 cargo=$3 rustup=$4; shift 4
   mount --bind "$root" "$root"
-  mkdir -p "$root"/root/.{cargo,rustup} "$root/old"
-  mount --bind "$cargo" "$root/root/.cargo"
-  mount --bind "$rustup" "$root/root/.rustup"
+  mount --bind --read-only "$cargo/bin" "$root/opt/cargo"
+  mount --bind --read-only "$rustup" "$root/opt/rustup"
   mount --rbind /dev "$root/dev"
   mount --rbind /sys "$root/sys"
   mount -t proc proc "$root/proc"
   cd "$root"
   pivot_root . old
   umount --lazy /old
-  cd /root/decube
-  env -i HOME=/root LANG=C.UTF-8 SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt \
-    PATH=/root/.cargo/bin:/usr/sbin:/usr/bin:/sbin:/bin "$@" &
+  cd /home/developer/decube
+  setpriv --reuid "$user" --regid "$user" --init-groups \
+    env -i HOME=/home/developer LANG=C.UTF-8 SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt \
+    RUSTUP_HOME=/opt/rustup PATH=/opt/cargo:/usr/sbin:/usr/bin:/sbin:/bin "$@" &
   wait $!
-' - "$root" "$@"
+' - "$root" "$user" "$cargo" "$rustup" "$@"

@@ -10,5 +10,5 @@ SLOW_EFFORT = 20
 
 
 def tries(*, quick: int, slow: int) -> int:
-    """Return `quick` in `make test`, `slow` in `make test-slow`, and in proportion otherwise."""
+    """Return `quick` in the gate, `slow` in `make test-slow`, and in proportion otherwise."""
     return quick if EFFORT == 1 else max(quick, slow * EFFORT // SLOW_EFFORT)

@@ -1,6 +1,6 @@
 """All served kinds, verbs and subresources respond as in a real kube-apiserver.
 
-`make test` compares a sample, `make test-slow` everything. The real server is older than the
+The gate compares a sample, `make test-slow` everything. The real server is older than the
 release that DeCube follows, so it runs with the features that are on by default since then.
 `known_differences.yaml` lists what may differ.
 """

@@ -1,6 +1,6 @@
 """The validators of histories find defects: each test runs a build with one built-in defect.
 
-`test_histories` checks that they accept the same build without a defect. `make test` has one defect
+`test_histories` checks that they accept the same build without a defect. The gate has one defect
 for each validator.
 """
 

@@ -1,6 +1,7 @@
 //! Starts the stand-in for a TiKV cluster, `tools/peers/tikv`.
 //!
-//! Tests that need it are ignored by default, because it needs Go. `make rust-test` runs them.
+//! Tests that need it are ignored by default, because it needs Go. `make test-integration`
+//! runs them.
 #![allow(dead_code, reason = "each test program uses a part")]
 
 use std::io::{BufRead, BufReader, Write};
