@@ -27,12 +27,13 @@ _OPTIONS: Final = (
     *("-W", "ignore::ResourceWarning", "-W", "ignore::pytest.PytestUnraisableExceptionWarning"),
 )
 # Old support code does not know what today's agents do to a machine. So it gets only a loopback
-# interface and a read-only /etc, and its processes end with the run.
+# interface, a read-only /etc and empty directories for state, and its processes end with the run.
 _ISOLATE: Final = """
 ip link set lo up
 ip address add 198.51.100.1/32 dev lo  # kube-apiserver needs an address with a default route
 ip route add default dev lo
 mount --bind -o ro /etc /etc
+for path in /run /var/lib /var/log; do mount -t tmpfs private $path; done
 "$@"
 exit  # Without this line, bash would exec the command, and nothing would reap orphans.
 """
