@@ -15,6 +15,8 @@ RUST_FILES := $(shell find crates proto/etcd proto/grpc proto/tikv -type f 2>/de
 # Debug builds share their features, so that each crate compiles once. `broken` has no effect without
 # DECUBE_DEFECT.
 CRATES     := --workspace --locked --features decube-etcd-api/broken
+# The extension module has no Rust tests. `--lib` would link it all the same, which needs libpython.
+TESTED_CRATES := $(CRATES) --exclude decube-python
 PEERS      := tools/peers/bin/benchmark
 GO_FILES   := $(wildcard tools/peers/*/*.go)
 # Without separate modules, which tests build or a generator runs.
@@ -91,9 +93,9 @@ check: build venv ## format, lint, types, layers, licences, generated files, siz
 
 # Runs Rust's tests $(1) beside Python's $(2), or only Python's of a PART. Rust's output comes last.
 define run_tests
-$(if $(PART),,cargo test $(CRATES) --no-run $(1))
+$(if $(PART),,cargo test $(TESTED_CRATES) --no-run $(1))
 @log=$$(mktemp); trap 'rm -f "$$log"' EXIT; status=0; \
-$(if $(PART),true,cargo test $(CRATES) $(1)) >"$$log" 2>&1 & \
+$(if $(PART),true,cargo test $(TESTED_CRATES) $(1)) >"$$log" 2>&1 & \
 PYTHONDONTWRITEBYTECODE= $(BIN)/pytest --dist worksteal -m "not slow" $(2) $(if $(PART),--part $(PART)) || status=1; \
 wait $$! || status=1; \
 grep -v ' \.\.\. ok$$' "$$log" || true; exit $$status
@@ -110,6 +112,7 @@ test-integration: build venv web-tools $(TEST_PROGRAMS) $(VENV)/.collected-INTEG
 	  echo "test-integration: go is not installed, so TiKV's client is not tested"; $(UNLESS_GATE); }
 	$(call run_tests,--test '*' -- --skip members_that_are_killed_often \
 	  $$(test -x tools/peers/bin/tikv && echo --include-ignored),-n $$((3 * $$(nproc))) $(INTEGRATION_TESTS))
+	$(if $(PART),,cargo test $(TESTED_CRATES) --doc)
 
 test-bare: ## run `make test` as an ordinary user in a root file system with only the README's prerequisites
 	tools/bare_machine.sh target/bare-machine
@@ -118,7 +121,7 @@ test-compat: build venv peers kubernetes promtool $(if $(QUICK),,web-tools) ## r
 	$(BIN)/python -m tools.compat $(if $(QUICK),--quick) $(if $(RESUME),--resume) $(RELEASE:%=--release %) $(TESTS)
 
 test-programs: $(TEST_PROGRAMS)
-	cargo test $(CRATES) --no-run
+	cargo test $(TESTED_CRATES) --no-run
 
 # Without cached bytecode, each process would rewrite the assertions of all tests.
 $(VENV)/.collected-%: $(VENV)/.synced | build
@@ -131,7 +134,7 @@ test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/metrics-s
 
 # A store with faults on request, for the robustness tests.
 store-under-test:
-	cargo build $(CRATES) --example store_under_test
+	cargo build $(TESTED_CRATES) --example store_under_test
 
 bench: build venv peers kine redis kubernetes tools/peers/bin/envtest-start tools/peers/bin/kubesim ## compare with etcd and Kubernetes; writes docs/benchmarks.md
 	$(UV) sync --frozen --no-install-project --inexact --group bench --python $(BIN)/python
