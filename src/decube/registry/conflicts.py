@@ -6,13 +6,17 @@ never retried: the write may have taken effect.
 Of N concurrent writes of one object only one wins, so immediate retries take quadratic time. The
 losers therefore take turns. A first attempt never waits, or a client's `resourceVersion` would
 always be outdated. The turns only save work: the compare-and-swap still decides.
+
+The scheduler and the recorders of Events write for all tenants, one batch after the other. Their
+writes are best effort: they have eight attempts, and do not wait for a turn.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections import deque
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager, nullcontext
+from itertools import count
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from decube.kube.errors import StatusError, conflict, not_found
@@ -30,7 +34,8 @@ if TYPE_CHECKING:
 
 RETRY_S_MAX: Final = 30.0
 RETRIES_EXHAUSTED_REASONS: Final = ("Timeout", "ServiceUnavailable")
-"""The errors after `RETRY_S_MAX`: others kept changing the object, or something that it needs."""
+"""The errors after the last retry: others kept changing the object, or something that it needs."""
+_BEST_EFFORT_RETRIES_MAX: Final = 7
 _TURN_S_MAX: Final = 0.25
 """Then the next write starts: this one may wait for a webhook, which can write the same object."""
 
@@ -77,12 +82,15 @@ class ConflictRetrier:
     ) -> list[CommittedWrite]:
         _raise_if_no_retry_can_succeed(writes, rows)
         deadline_s = self._clock.monotonic_s() + RETRY_S_MAX
-        must_wait = writes[0].key in self._queues
+        key, is_best_effort = writes[0].key, writes[0].options.is_best_effort
+        must_wait = key in self._queues and not is_best_effort
         # The wait is limited, because the writes ahead have earlier deadlines.
-        async with self._serialize_retries_per_key(writes[0].key):
+        async with nullcontext() if is_best_effort else self._serialize_retries_per_key(key):
             if must_wait:
                 rows = [await read_row(self._store, write.key) for write in writes]
-            while self._clock.monotonic_s() < deadline_s:
+            for _ in range(_BEST_EFFORT_RETRIES_MAX) if is_best_effort else count():
+                if self._clock.monotonic_s() >= deadline_s:
+                    break
                 _raise_if_no_retry_can_succeed(writes, rows)
                 writes = [
                     await write.prepare_again(row) for write, row in zip(writes, rows, strict=True)

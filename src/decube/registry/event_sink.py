@@ -33,7 +33,7 @@ class RegistryEventSink:
     async def create(self, events: Sequence[Event]) -> list[str | WriteError]:
         """Create Events. Return the name of each, or why it was not created."""
         # They tell users that a quota is used up, so they must not depend on it.
-        options = WriteOptions(is_validated=True, is_quota_exempt=True)
+        options = WriteOptions(is_validated=True, is_quota_exempt=True, is_best_effort=True)
         writes = [
             await self._registry.prepare_create(EVENTS, event, options)
             for event in map(self._with_generated_name_and_source, events)
@@ -50,7 +50,9 @@ class RegistryEventSink:
             return {**event, "count": count, "lastTimestamp": last_timestamp}
 
         with ignore_status("NotFound"):
-            await self._registry.update(EVENTS, key, with_event_count, WriteOptions())
+            await self._registry.update(
+                EVENTS, key, with_event_count, WriteOptions(is_best_effort=True)
+            )
             return True
         return False
 

@@ -54,6 +54,8 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     """
     is_quota_exempt: bool = False
     """Whether commit charges no quota. It rejects the object only far beyond a limit on storage."""
+    is_best_effort: bool = False
+    """Whether the write gives up after a few conflicts, because those of other tenants wait."""
     authorize_create: Callable[[], None] = lambda: None
     """Raises `StatusError` if an apply may not create the missing object."""
     authorize_grant: Callable[[dict[str, Any], dict[str, Any] | None], Awaitable[None]] | None = (

@@ -58,7 +58,8 @@ class _PodUpdate(NamedTuple):
 class Binder:
     """Writes pod bindings, volume bindings and scheduling failures to the API objects.
 
-    If a write fails, the error is logged and not raised.
+    If a write fails, the error is logged and not raised. All pending pods wait for these writes, so
+    they are best effort: a pod or claim that keeps changing is tried again after a backoff.
     """
 
     def __init__(self, registry: Registry, clock: Clock, recorder: EventRecorder) -> None:
@@ -167,7 +168,7 @@ class Binder:
 
     async def _commit_updates(self, updates: Sequence[_PodUpdate]) -> list[CommittedWrite]:
         """Update pods in one transaction. Admission, and so a webhook, does not see them."""
-        registry, options = self._registry, WriteOptions(is_validated=True)
+        registry, options = self._registry, WriteOptions(is_validated=True, is_best_effort=True)
         writes = [await registry.prepare_update(PODS, *update, options) for update in updates]
         return await registry.commit(writes)
 
@@ -177,7 +178,8 @@ class Binder:
         def annotate(claim: PersistentVolumeClaim) -> PersistentVolumeClaim:
             return with_annotations(claim, {SELECTED_NODE: node})
 
-        await self._registry.update(PERSISTENT_VOLUME_CLAIMS, claim_key, annotate, WriteOptions())
+        options = WriteOptions(is_best_effort=True)
+        await self._registry.update(PERSISTENT_VOLUME_CLAIMS, claim_key, annotate, options)
 
     async def _prebind_volume(self, name: str, claim_key: ObjectKey) -> None:
         """Set a free PersistentVolume's `claimRef`. The volume controller completes the binding."""

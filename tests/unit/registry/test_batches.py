@@ -253,16 +253,19 @@ class StoreWithBusyNamespace(DelegatingStore):
     async def txn(self, request: Txn) -> TxnResult:
         busy = await read_stored_object(self, NAMESPACES, "", "b")
         await super().txn(Txn(success=(Put(busy.key, busy.value),)))
-        await self.clock.advance(RETRY_S_MAX / 20)
+        await self.clock.advance(RETRY_S_MAX / 100)
         return await super().txn(request)
 
 
 async def test_lasting_conflicts_are_errors_and_spare_other_namespaces(store: Store) -> None:
+    """The next batch of Events waited for 30 s."""
     busy = StoreWithBusyNamespace(store)
+    start_s = busy.clock.monotonic_s()
     sink = RegistryEventSink(Registry(busy, busy.clock, RandomIds()), busy.clock, "test")
     outcomes = await sink.create([event(namespace) for namespace in "abab"])
     assert reasons(outcomes) == ["", "ServiceUnavailable"] * 2
     assert len(await rows(store, EVENTS)) == 2
+    assert busy.clock.monotonic_s() - start_s < RETRY_S_MAX / 10
 
 
 @pytest.mark.parametrize(("usage", "reason"), [(10, ""), (12, "Forbidden")])

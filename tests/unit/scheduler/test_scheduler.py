@@ -29,15 +29,17 @@ from decube.registry.cache.listers import ObjectLister
 from decube.registry.cache.watch_caches import WatchCacheManager
 from decube.registry.options import DeleteOptions, WriteOptions
 from decube.registry.service import Registry
-from decube.registry.storage.rows import decode_stored_object
+from decube.registry.storage.rows import decode_stored_object, read_stored_object
 from decube.scheduler.pod_info import GROUP_LABEL, GROUP_SIZE_LABEL
 from decube.scheduler.start import run_scheduler_once_node_or_pod_exists
+from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
     from decube.kube.kinds import ResourceKind
     from decube.kube.metadata import Object
+    from decube.store.types import TxnResult
 
 NODES = built_in_kind("v1", "Node")
 
@@ -317,6 +319,28 @@ async def test_a_pod_gives_up_a_node_that_was_never_written_to_its_claim(cluster
         PERSISTENT_VOLUME_CLAIMS, lambda claim: claim["metadata"].get("annotations")
     )
     assert claim["metadata"]["annotations"] == {SELECTED_NODE: "node-2"}
+
+
+async def test_a_pod_that_keeps_changing_delays_no_other(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The scheduler repeated its binding for 30 s, and all other pods waited."""
+    monkeypatch.setattr("decube.registry.conflicts.RETRY_S_MAX", 2 * WAIT_S_MAX)
+    await cluster.pod("busy")
+    busy, send = await read_stored_object(cluster.store, PODS, "default", "busy"), cluster.store.txn
+    is_being_bound = asyncio.Event()
+
+    async def rewrite_and_send(request: Txn) -> TxnResult:
+        if any(compare.range.key == busy.key for compare in request.compares):
+            await send(Txn(success=(Put(busy.key, busy.value),)))
+            is_being_bound.set()
+        return await send(request)
+
+    monkeypatch.setattr(cluster.store, "txn", rewrite_and_send)
+    await cluster.node("node-1")
+    await is_being_bound.wait()
+    await cluster.pod("a")
+    assert await cluster.node_of("a") == "node-1"
 
 
 async def test_a_pod_that_cannot_be_read_delays_no_other(cluster: Cluster) -> None:
