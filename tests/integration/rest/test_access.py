@@ -40,6 +40,16 @@ async def test_a_wrong_role_is_rejected_by_field(
     assert (await api.client.get(ROLE)).status_code == 404
 
 
+async def test_a_selector_of_a_role_may_name_an_invalid_label(api: RestApi) -> None:
+    """Kubernetes rejects it, but earlier releases did not, and the other values select roles."""
+    expression = {"key": "team", "operator": "In", "values": ["web", "data science"]}
+    rule = {"clusterRoleSelectors": [{"matchExpressions": [expression]}]}
+    for status in (201, 200):
+        response = await api.client.put(ROLE, json={**NAMES, "aggregationRule": rule})
+        assert response.status_code == status
+    assert (await api.client.delete(ROLE)).is_success
+
+
 async def test_only_an_administrators_token_turns_access_control_on(api: RestApi) -> None:
     access = "/api/v1/access"
     assert (await api.client.put(access, json={"is_on": True})).status_code == 401

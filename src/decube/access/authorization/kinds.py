@@ -52,7 +52,17 @@ def validate_cluster_role(role: ClusterRole) -> None:
         if not selectors:
             raise _invalid(field, "is empty: select the roles by their labels")
         for index, selector in enumerate(selectors):
-            _validate_selector(selector, f"{field}[{index}]")
+            selector.selector(f"{field}[{index}]")
+
+
+def validate_selector_labels(role: ClusterRole) -> None:
+    """Validate the labels in an `aggregationRule`, as the Kubernetes API does. Raises `Invalid`.
+
+    It is no part of `validate_cluster_role`: earlier releases accepted such roles, and they work.
+    """
+    selectors = role.aggregation_rule.cluster_role_selectors if role.aggregation_rule else ()
+    for index, selector in enumerate(selectors):
+        _validate_selector(selector, f"aggregationRule.clusterRoleSelectors[{index}]")
 
 
 def validate_binding(binding: AnyBinding) -> None:
@@ -85,7 +95,6 @@ def with_default_api_groups(binding: AnyBinding) -> AnyBinding:
 
 def _validate_selector(selector: LabelSelector, field: str) -> None:
     validate_labels(selector.match_labels, f"{field}.matchLabels")
-    selector.selector(field)
     for index, expression in enumerate(selector.match_expressions):
         for value in expression.values or ("",):
             validate_labels({expression.key: value}, f"{field}.matchExpressions[{index}]")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
+import structlog
 
 from decube.access.authorization.grants import Grants
 from decube.access.authorization.kinds import (
@@ -12,12 +13,13 @@ from decube.access.authorization.kinds import (
     CLUSTER_ROLES,
     ROLE_BINDINGS,
     ROLES,
+    validate_selector_labels,
     with_default_api_groups,
 )
 from decube.access.authorization.root_on_nodes import find_way_to_root
-from decube.access.authorization.types import ClusterRoleBinding, RoleBinding, RoleRef
+from decube.access.authorization.types import ClusterRole, ClusterRoleBinding, RoleBinding, RoleRef
 from decube.kit.clock import SystemClock
-from decube.kit.errors import AlreadyExists
+from decube.kit.errors import AlreadyExists, Invalid
 from decube.kit.ids import RandomIds
 from decube.objects.objects import Objects
 from decube.objects.pagination import ListQuery, Page
@@ -36,6 +38,7 @@ if TYPE_CHECKING:
 KINDS: Final[dict[str, Kind[Any]]] = {
     kind.resource: kind for kind in (ROLES, CLUSTER_ROLES, ROLE_BINDINGS, CLUSTER_ROLE_BINDINGS)
 }
+_log = structlog.get_logger("decube.access")
 
 
 class Applied(NamedTuple):
@@ -95,6 +98,8 @@ class Policies:
             is_new = False
             name, namespace = item.metadata.name, item.metadata.namespace
             written = await objects.update(namespace, name, apply_changes)
+        if isinstance(item, ClusterRole):
+            _warn_of_invalid_selector_labels(item)
         await authorizer.policies.wait_until_seen(written)
         return Applied(written, is_new)
 
@@ -121,3 +126,14 @@ class Policies:
         authorizer = await self._control.authorization()
         grants = Grants(self._store, authorizer, self._unreadable)
         return await grants.revoke(role, subject, namespace)
+
+
+def _warn_of_invalid_selector_labels(role: ClusterRole) -> None:
+    try:
+        validate_selector_labels(role)
+    except Invalid as error:
+        _log.warning(
+            "a cluster role selects by a label that no role can have, which Kubernetes rejects",
+            role=role.metadata.name,
+            error=str(error),
+        )
