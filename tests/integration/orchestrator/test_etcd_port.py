@@ -10,6 +10,8 @@ from tests.support.etcd.users import etcdctl
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.store.backends import remote
 
+from decube.config.load import load
+from decube.daemon.backends.stores import open_remote
 from decube.kit.errors import Denied
 from decube.store.types import KeyRange, Put, RangeRequest, Txn, WatchRequest
 
@@ -73,6 +75,17 @@ def test_a_migration_does_not_copy_only_the_readable_keys(
     )
     assert moved.returncode != 0
     assert "objects of the Kubernetes API" in moved.stderr
+
+
+async def test_a_server_on_this_store_does_not_get_only_the_readable_keys(kv: Cli) -> None:
+    """Its snapshots are made of such ranges."""
+    endpoints = {"DECUBE_STORE_ENDPOINTS": kv.environment["DECUBE_ENDPOINTS"]}
+    store = await open_remote(load(environment=endpoints).settings)
+    try:
+        with pytest.raises(Denied, match="objects of the Kubernetes API"):
+            await store.range(RangeRequest(range=KeyRange.prefix(b"")))
+    finally:
+        await store.close()
 
 
 def test_the_owner_uses_other_keys_and_reads_pods(kv: Cli) -> None:

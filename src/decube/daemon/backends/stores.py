@@ -123,6 +123,8 @@ async def open_remote(settings: Settings) -> RemoteStore:
             endpoints=config.endpoints,
             tls=tls,
             credentials=credentials,
+            # On another DeCube's etcd port, caches and snapshots must not get a part of the keys.
+            needs_all_keys=True,
             request_timeout_s=config.request_timeout.seconds,
         )
     )
