@@ -1,4 +1,4 @@
-"""Describes the public Python API, `decube.db`, as plain data.
+"""Describes the public Python API, `decube.db` and `decube.store.Store`, as plain data.
 
     python -m tests.compatibility.python_api > tests/compatibility/python_api.json
 
@@ -12,7 +12,7 @@ import json
 import sys
 from typing import TYPE_CHECKING
 
-from decube import db
+from decube import db, store
 from decube.db import sync
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ def _signature(member: object) -> str:
 
 def api() -> Api:
     """Describe this source tree."""
-    return {module.__name__: describe(module) for module in (db, sync)}
+    return {module.__name__: describe(module) for module in (db, sync, store)}
 
 
 if __name__ == "__main__":
