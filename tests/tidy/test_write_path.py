@@ -28,7 +28,7 @@ WRITERS = {
     "registry/reservations.py": "reservations and IPAddresses",
     "registry/quotas/write_queue.py": "the usage of ResourceQuotas",
     # Access control works without the orchestrator; test_rbac_of_both_apis.py compares the two.
-    "access/policies.py": "roles and bindings of the REST API",
+    "access_control/policies.py": "roles and bindings of the REST API",
     "access/authorization/grants.py": "the bindings of `decube access grant`",
     "access/authorization/built_in.py": "DeCube's built-in roles and bindings",
     "access/authorization/kubernetes_policies.py": "Kubernetes' built-in roles and bindings",
