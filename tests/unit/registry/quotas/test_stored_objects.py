@@ -44,12 +44,12 @@ async def test_concurrent_writes_and_the_events_of_controllers_stay_within_the_q
             statuses = (quota["status"] for quota in plane.all("ResourceQuota"))
             return sum(int(status.get("used", {}).get(OBJECT_COUNT, 0)) for status in statuses)
 
-        await plane.until(used, "the quota is counted")
+        await plane.until(lambda: used() == 2, "the ServiceAccount and the CA bundle are counted")
         leases = (
             {"kind": "Lease", "metadata": {**metadata, "name": f"lease-{n}"}} for n in range(30)
         )
         results = await asyncio.gather(*map(plane.create, leases), return_exceptions=True)
-        assert 10 < sum(isinstance(result, StatusError) for result in results) < 15
+        assert sum(isinstance(result, StatusError) for result in results) == 12
         sink = RegistryEventSink(plane.registry, plane.clock, "test")
 
         async def record_events(count: int) -> None:
