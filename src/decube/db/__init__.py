@@ -43,8 +43,11 @@ from decube.db.table import (
 from decube.db.transaction import Transaction
 from decube.kit.errors import (
     AlreadyExists,
+    Closed,
     Conflict,
+    Corrupt,
     DecubeError,
+    Denied,
     Invalid,
     NotFound,
     Unavailable,
@@ -53,10 +56,13 @@ from decube.kit.errors import (
 __all__ = [
     "AlreadyExists",
     "AutoIncrement",
+    "Closed",
     "Condition",
     "Conflict",
+    "Corrupt",
     "Database",
     "DecubeError",
+    "Denied",
     "Encrypted",
     "Field",
     "Indexed",
