@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from decube.daemon.backends.backend import Backend, open_backend
 from decube.daemon.certificates import read_certificates
-from decube.daemon.listeners import Listeners
+from decube.daemon.listeners import Listeners, check_listeners
 from decube.daemon.node_state import NodeState
 from decube.kit.clock import SystemClock
 from decube.kit.imports import import_structlog
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 
     from decube.config.load import LoadedSettings
     from decube.config.sections.snapshot import SnapshotSettings
+    from decube.config.settings import Settings
     from decube.daemon.data_directory import DataDirectory
 
     OpenBackend = Callable[
@@ -39,6 +40,15 @@ if TYPE_CHECKING:
     ]
 
 _IMPORT_DELAY_S_MAX = 0.25
+
+
+def check_first_start(settings: Settings, data_directory: Path) -> None:
+    """Fail before a store is created, which a later start would open.
+
+    Wrong settings come before a port that is taken, because trying again does not help with them.
+    """
+    _validate_snapshot_settings(settings.snapshot, data_directory)
+    check_listeners(settings)
 
 
 async def run_server(

@@ -13,8 +13,7 @@ from typing import TYPE_CHECKING
 import uvloop
 
 from decube.daemon import data_directory
-from decube.daemon.boot import run_server
-from decube.daemon.listeners import check_listeners
+from decube.daemon.boot import check_first_start, run_server
 from decube.daemon.process import run_until_signal
 from decube.kit.process.memory import use_single_malloc_arena
 
@@ -36,8 +35,7 @@ def run(loaded: LoadedSettings) -> int:
     use_single_malloc_arena()
     path = data_directory.choose_path(loaded.settings.node.data_dir, os.environ)
     if not os.path.exists(path):  # noqa: PTH110 - `Path.exists` raises if a parent is closed
-        # A first start that fails for a port must not leave a store that a later one would open.
-        check_listeners(loaded.settings)
+        check_first_start(loaded.settings, path)
     if loaded.settings.store.backend == "auto":
         return _run_growing_server(loaded, path)
     with (

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from typing import TYPE_CHECKING, Any
 
 import httpx2
@@ -105,8 +106,10 @@ def test_invalid_settings_are_rejected_at_the_start(
     node: NodeProcess, key: str, value: str, expected: str
 ) -> None:
     node.environment = {**node.environment, f"DECUBE_SNAPSHOT_{key}": value}
-    node.start()
-    assert node.running.wait(READY_SECONDS_MAX) == 2
+    host, _, port = node.etcd_address.rpartition(":")
+    with socket.create_server((host, int(port))):  # A port that is taken must not hide the error.
+        node.start()
+        assert node.running.wait(READY_SECONDS_MAX) == 2
     assert expected in node.last_output()
     checked = Cli({f"DECUBE_SNAPSHOT_{key}": value})("config", "check")
     assert (checked.returncode, checked.stdout) == (2, "")
