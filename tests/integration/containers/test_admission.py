@@ -73,6 +73,35 @@ def test_extended_resources_in_the_capacity_become_allocatable(cluster: Cluster)
     wait_until(lambda: name not in cluster.kubectl(*allocatable), "the resource is gone")
 
 
+def test_a_new_reservation_stops_no_pod(cluster: Cluster, containerd: Containerd) -> None:
+    """As after the upgrade of a full server, and after its next boot."""
+    (agent,) = cluster.agents
+
+    def container() -> dict[str, Any]:
+        return dict(cluster.pod("full")["status"]["containerStatuses"][0])
+
+    cluster.run_pod("full", nodeName="one", containers=using(str(CORES)), restartPolicy="Always")
+    assert outcome(cluster, "full") == "Running"
+    first = container()["containerID"]
+    agent.stop()
+    agent.set_option("--system-reserved", "cpu=100m,memory=0,pid=0")
+    agent.start()
+    cluster.run_pod("late", nodeName="one", containers=using("1m"))
+    assert outcome(cluster, "late") == "OutOfcpu"
+    assert f"capacity: {CORES * 1000 - 100}" in cluster.pod("late")["status"]["message"]
+    assert (outcome(cluster, "full"), container()["containerID"]) == ("Running", first)
+
+    agent.stop()
+    containerd.remove_pods()
+    agent.start()
+    wait_until(lambda: container().get("containerID", first) != first, "the pod runs again")
+    assert outcome(cluster, "full") == "Running"
+    cluster.delete_pods("full", "late")
+    agent.stop()
+    agent.set_option("--system-reserved", None)
+    agent.start()
+
+
 def test_a_full_node_rejects_only_new_pods(cluster: Cluster) -> None:
     (agent,) = cluster.agents
     sysctls = {"sysctls": [{"name": "net.core.somaxconn", "value": "5000"}]}
