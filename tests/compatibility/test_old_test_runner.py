@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import pytest
-from tools.compat.lists import read_listed, read_selection
+from tools.compat.lists import Listed, read_listed, read_selection
 from tools.compat.running import Result
 from tools.compat.tree import MissingHistoryError, rename_imports, require_history
 from tools.compat.verdict import UNEXPECTED, judge
 
 TEST = "cli/test_a.py::test_b[1]"
+ERROR = "tests/cli/test_a.py:7: in test_b\ntests/cli/test_a.py:3: in check"
 
 
 @pytest.mark.parametrize(
@@ -27,13 +28,23 @@ TEST = "cli/test_a.py::test_b[1]"
     ],
 )
 def test_a_result_is_counted_once(outcome: str, listed: dict[str, str], column: str) -> None:
-    verdict = judge([Result(TEST, outcome, 0, "")], listed, ["cli/test_a.py"], allows_skips=True)
+    entries = {test: Listed(kind, 7) for test, kind in listed.items()}
+    verdict = judge(
+        [Result(TEST, outcome, 0, ERROR)], entries, ["cli/test_a.py"], allows_skips=True
+    )
     assert +verdict.counts == {column: 1}
     assert list(verdict.problems) == [TEST] * (column == UNEXPECTED)
 
 
+def test_a_listed_test_that_fails_at_another_line_is_unexpected() -> None:
+    """It may be listed for its message, and fail before that for its exit code."""
+    results, listed = [Result(TEST, "failed", 0, ERROR)], {TEST: Listed("wording", 8)}
+    problem = judge(results, listed, [], allows_skips=True).problems[TEST]
+    assert problem.startswith("failed at line 7, and is listed for line 8")
+
+
 def test_a_listed_test_that_does_not_exist_is_unexpected() -> None:
-    verdict = judge([], {TEST: "wording"}, ["cli/test_a.py"], allows_skips=True)
+    verdict = judge([], {TEST: Listed("wording", 7)}, ["cli/test_a.py"], allows_skips=True)
     assert verdict.problems == {TEST: "is listed, but did not run"}
 
 
@@ -58,6 +69,14 @@ def test_a_skip_is_unexpected_in_the_gate() -> None:
 )
 def test_only_public_modules_are_todays(line: str, renamed: str | None) -> None:
     assert rename_imports(line, keeps_public=True) == (renamed or line)
+
+
+@pytest.mark.parametrize(
+    ("names", "module"), [("Denied, Invalid", "decube.db"), ("Denied, Internal", "decube_released")]
+)
+def test_tests_of_tables_catch_todays_errors(names: str, module: str) -> None:
+    source = f"from decube.db import connect\nfrom decube.kit.errors import {names}\n"
+    assert rename_imports(source, keeps_public=True).splitlines()[1].startswith(f"from {module}")
 
 
 def test_a_missing_commit_is_reported_with_the_remedy() -> None:

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 LISTS: Final = ROOT / "tests" / "compatibility" / "old_tests"
 KINDS: Final = {
-    "accepted.toml": ("corrected result", "closed hole"),
+    "accepted.toml": ("corrected result", "closed hole", "undone break"),
     "not_comparable.toml": ("internals", "wording"),
 }
 
@@ -39,6 +39,13 @@ class Selection(NamedTuple):
         ]
 
 
+class Listed(NamedTuple):
+    """Why a test may fail, and at which line of its file. A failure elsewhere is another one."""
+
+    kind: str
+    line: int
+
+
 def read_selection() -> Selection:
     """Read the rules."""
     rules = _read("selection.toml")
@@ -46,16 +53,16 @@ def read_selection() -> Selection:
     return Selection(rules["included"], excluded, rules["quick"])
 
 
-def read_listed(release: str) -> dict[str, str]:
-    """Return the kind of each listed failure of a release. A name without `[` has all its cases."""
-    listed: dict[str, str] = {}
+def read_listed(release: str) -> dict[str, Listed]:
+    """Return the listed failures of a release. A name without `[` has all its cases."""
+    listed: dict[str, Listed] = {}
     for name, kinds in KINDS.items():
         for failure in _read(name).get("failure", ()):
             if failure.get("kind") not in kinds or not failure.get("reason"):
                 raise ValueError(f"{name}: a failure needs a reason, and a kind of {kinds}")
-            for test, releases in failure["tests"].items():
-                if release in releases:
-                    listed[test] = failure["kind"]
+            for test, lines in failure["tests"].items():
+                if release in lines:
+                    listed[test] = Listed(failure["kind"], lines[release])
     return listed
 
 

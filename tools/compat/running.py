@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -56,6 +57,13 @@ class Result(NamedTuple):
     outcome: str
     seconds: float
     error: str
+
+    @property
+    def line(self) -> int:
+        """The outermost line of the test's file in the traceback, or 0 if there is none."""
+        file = re.escape(self.test.partition("::")[0])
+        found = re.search(rf'{file}(?::|", line )(\d+)', self.error)
+        return int(found[1]) if found else 0
 
 
 def results_file(release: str) -> Path:
@@ -116,6 +124,8 @@ def _environment(scratch: Path) -> dict[str, str]:
     return {
         **{name: value for name, value in os.environ.items() if not name.startswith(dropped)},
         **NO_METADATA,
+        # A server's default would limit the cgroup of all pods, which no namespace separates.
+        "DECUBE_SYSTEM_RESERVED": "memory=0,pid=0",
         "XDG_CONFIG_HOME": str(scratch / "config"),
         "DBUS_SYSTEM_BUS_ADDRESS": "unix:path=/nonexistent",
         "GRPC_ENABLE_FORK_SUPPORT": "false",

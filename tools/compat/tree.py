@@ -33,6 +33,10 @@ _IMPORT: Final = r"""(\bfrom |^ *import |\b(?:setattr|patch|import_module|files)
 _PUBLIC: Final = (
     r"(?:\.db|\.db\.sync|\.pytest_plugin) import|\.db$| import db\b|\.cli\.main import main"
 )
+# Tests of tables took these from an internal module, but must catch those of today.
+_ERRORS_OF_TABLES: Final = (
+    r"from decube\.kit\.errors import(?=(?:,? (?:Closed|Denied|Invalid|Unavailable))+\n)"
+)
 
 
 class MissingHistoryError(Exception):
@@ -78,6 +82,8 @@ def prepare(release: str) -> Path:
 
 def rename_imports(source: str, *, keeps_public: bool) -> str:
     """Let code import the release's package, except for the public modules if they are kept."""
+    if keeps_public and "from decube.db import" in source:
+        source = re.sub(_ERRORS_OF_TABLES, "from decube.db import", source)
     pattern = _IMPORT + (f"(?!{_PUBLIC})" if keeps_public else "")
     renamed = re.sub(pattern, r"\1decube_released", source, flags=re.MULTILINE)
     return renamed.replace("import decube_released\n", "import decube_released as decube\n")

@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
 
+    from tools.compat.lists import Listed
     from tools.compat.running import Result
 
 UNEXPECTED: Final = "unexpected"
 COLUMNS: Final = (
-    *("passed", "corrected result", "closed hole", "wording", "internals", "no product"),
-    *("skipped", UNEXPECTED),
+    *("passed", "corrected result", "closed hole", "undone break", "wording", "internals"),
+    *("no product", "skipped", UNEXPECTED),
 )
 
 
@@ -26,7 +27,7 @@ class Verdict(NamedTuple):
 
 def judge(
     results: Iterable[Result],
-    listed: Mapping[str, str],
+    listed: Mapping[str, Listed],
     files: Collection[str],
     *,
     allows_skips: bool,
@@ -37,14 +38,17 @@ def judge(
     unseen = {test for test in listed if file_of(test) in files}
     for result in results:
         names = (result.test, result.test.partition("[")[0])
-        kind = next((listed[name] for name in names if name in listed), None)
+        entry = next((listed[name] for name in names if name in listed), None)
         unseen.difference_update(names)
-        if result.outcome == "failed" and kind:
-            counts[kind] += 1
-        elif result.outcome == "failed" or (result.outcome == "skipped" and not allows_skips):
-            problems[result.test] = f"{result.outcome}, and is not listed\n{result.error}"
-        elif kind and result.outcome != "skipped":
-            problems[result.test] = f"is listed ({kind}), but its outcome is: {result.outcome}"
+        if result.outcome == "failed" and entry and entry.line == result.line:
+            counts[entry.kind] += 1
+        elif result.outcome == "failed":
+            known = f"is listed for line {entry.line}" if entry else "is not listed"
+            problems[result.test] = f"failed at line {result.line}, and {known}\n{result.error}"
+        elif result.outcome == "skipped" and not allows_skips:
+            problems[result.test] = f"was skipped\n{result.error}"
+        elif entry and result.outcome != "skipped":
+            problems[result.test] = f"is listed ({entry.kind}), but its outcome is {result.outcome}"
         else:
             counts[result.outcome] += 1
     problems |= dict.fromkeys(sorted(unseen), "is listed, but did not run")

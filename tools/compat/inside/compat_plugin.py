@@ -26,7 +26,7 @@ _PYTHON_API: Final = re.compile(
     r"^ *from decube(\.db|\.pytest_plugin| import db)|decube_cluster", re.MULTILINE
 )
 _GUIDES: Final = "integration/tour/"
-_ERROR_CHARACTERS_MAX: Final = 6000
+_ERROR_END_CHARACTERS: Final = 3000
 _FREE_BYTES_MIN: Final = 2 << 30
 
 
@@ -38,6 +38,7 @@ class Recorder:
         self._starts = 0
         self._fixtures_with_product: set[object] = set()
         self._reports: list[pytest.TestReport] = []
+        self._uses_internals = False
 
     def count_starts(self, command: Path) -> None:
         """Count the processes of the command, and the shells that have it on their `PATH`."""
@@ -74,7 +75,14 @@ class Recorder:
     def pytest_collectreport(self, report: pytest.CollectReport) -> None:
         """Record a file that cannot be imported."""
         if report.failed:
+            self._uses_internals = _is_internal(report)
             self._record(report.nodeid, [report], has_product=False)
+
+    @pytest.hookimpl(optionalhook=True)
+    def pytest_handlecrashitem(self, crashitem: str, report: pytest.TestReport) -> None:
+        """Record a test whose process died, which would otherwise be missing from the results."""
+        self._uses_internals = False
+        self._record(crashitem, [report], has_product=False)
 
     @pytest.hookimpl(wrapper=True)
     def pytest_fixture_setup(self, fixturedef: object) -> Generator[None, object, object]:
@@ -90,8 +98,11 @@ class Recorder:
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_makereport(self) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-        """Keep the report of each phase."""
-        self._reports.append(report := (yield))
+        """Keep the report of each phase. Internals in the teardown do not change the result."""
+        report = yield
+        if not (report.when == "teardown" and _is_internal(report)):
+            self._reports.append(report)
+            self._uses_internals |= _is_internal(report)
         return report
 
     @pytest.hookimpl(wrapper=True)
@@ -99,6 +110,7 @@ class Recorder:
         """Record a test."""
         self._starts = 0
         self._reports.clear()
+        self._uses_internals = False
         compat_internals.uses.clear()
         result = yield
         fixtures = {found[-1] for found in item._fixtureinfo.name2fixturedefs.values()}  # noqa: SLF001 - pytest has no public way
@@ -109,17 +121,23 @@ class Recorder:
     def _record(self, nodeid: str, reports: list[Any], *, has_product: object) -> None:
         error = "\n".join(report.longreprtext for report in reports if not report.passed)
         if any(report.failed for report in reports):
-            is_internal = compat_internals.uses or compat_internals.InternalsError.__name__ in error
-            outcome = "internals" if is_internal else "failed"
+            outcome = "internals" if self._uses_internals else "failed"
         elif any(report.skipped for report in reports):
             outcome = "skipped"
         else:
             outcome = "passed" if has_product else "no product"
         seconds = round(sum(getattr(report, "duration", 0) for report in reports), 2)
-        error = error[-_ERROR_CHARACTERS_MAX:]
+        if len(error) > 2 * _ERROR_END_CHARACTERS:
+            error = f"{error[:_ERROR_END_CHARACTERS]}\n...\n{error[-_ERROR_END_CHARACTERS:]}"
         line = {"test": _name(nodeid), "outcome": outcome, "seconds": seconds, "error": error}
         with Path(self.plan["results"]).open("ab", buffering=0) as results:
             results.write(json.dumps(line).encode() + b"\n")
+
+
+def _is_internal(report: pytest.TestReport | pytest.CollectReport) -> bool:
+    """Return whether the phase that has just ended failed after a use of internals."""
+    is_named = compat_internals.InternalsError.__name__ in report.longreprtext
+    return report.failed and (is_named or bool(compat_internals.uses))
 
 
 def _name(nodeid: str) -> str:

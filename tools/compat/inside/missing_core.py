@@ -1,10 +1,17 @@
-"""Replaces a release's core: its modules can be imported, but its store and servers cannot run."""
+"""Replaces a release's core: its modules can be imported, but its store and servers cannot run.
+
+Only the gRPC client is today's. The tests of nodes need it to look into containerd.
+"""
 
 from __future__ import annotations
 
 from typing import NoReturn
 
 from compat_internals import reject
+
+from decube._native import GrpcChannel, GrpcClient, GrpcError, GrpcStream, GrpcTask
+
+__all__ = ["GrpcChannel", "GrpcClient", "GrpcError", "GrpcStream", "GrpcTask"]
 
 
 class _Missing(type):
