@@ -34,6 +34,7 @@ _HELD = {
     "kind": "ConfigMap",
     "metadata": {"name": "held", "finalizers": ["example.com/hold"]},
 }
+_NODE = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "a"}}
 _ROOT = "/decube/kubernetes/core"
 
 
@@ -141,8 +142,9 @@ def test_deletions_work_on_a_full_store_after_a_restart(
         for name in ("background", "foreground", "orphan"):
             server.kubectl("create", "deployment", name, "--image=any")
         server.kubectl("create", "job", "once", "--image=any")
+        # Without its Node, garbage collection would remove the pod after 40 s.
+        server.kubectl("create", "-f", "-", given=json.dumps(_NODE) + json.dumps(_HELD))
         server.kubectl("run", "bound", "--image=any", '--overrides={"spec":{"nodeName":"a"}}')
-        server.kubectl("create", "-f", "-", given=json.dumps(_HELD))
         server.kubectl("delete", "configmap", "held", "--wait=false")
         wait_until(lambda: len(server.kubectl("get", "pods", "-o", "name").split()) == 5, "pods")
         fill(server)
