@@ -2,6 +2,9 @@
 
     .venv/bin/python -m tools.bench.write_path ../older/.venv/bin/decube
 
+The pods of a ReplicaSet are measured twice: they share their admission only until the fixtures of
+the later loads add a policy, and a quota in another namespace.
+
 On a busy machine only the CPU times mean something, and `--at-once` makes their ratios steadier.
 Nothing is written to `docs/benchmarks.md`.
 """
@@ -14,6 +17,7 @@ import time
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from dataclasses import dataclass, field
 from pathlib import Path
 from statistics import geometric_mean
 from typing import TYPE_CHECKING, NamedTuple
@@ -28,6 +32,8 @@ if TYPE_CHECKING:
 
     from tools.bench.kubesim import Cluster, Load
 
+    Loads = dict[str, Callable[["Build"], "Cost"]]
+
 PODS_PER_NODE = 30
 REQUEST_LOADS = ("patch", "patch-status", "apply", "create-quota")
 
@@ -39,11 +45,12 @@ class Cost(NamedTuple):
     cpu_ms: float
 
 
-class Build(NamedTuple):
+@dataclass
+class Build:
     """A running server with its nodes, and the function that runs a load of `kubesim requests`."""
 
     cluster: Cluster
-    request: Callable[[str], Load]
+    request: Callable[[str], Load] = field(init=False)
 
 
 def main() -> None:
@@ -63,12 +70,20 @@ def main() -> None:
             for name, program in (("other", arguments.other.absolute()), ("this", DECUBE))
         ]
         pool = running.enter_context(ThreadPoolExecutor(2 if arguments.at_once else 1))
-        for turn in range(arguments.turns):
-            for name, load in _loads(turn, arguments.pods).items():
-                order = (0, 1) if turn % 2 else (1, 0)
-                results = {index: pool.submit(_run, builds[index], load) for index in order}
-                for index, result in results.items():
-                    costs[name][index].append(result.result())
+
+        def take_turns(loads_of_turn: Callable[[int], Loads]) -> None:
+            for turn in range(arguments.turns):
+                for name, load in loads_of_turn(turn).items():
+                    order = (0, 1) if turn % 2 else (1, 0)
+                    results = {index: pool.submit(_run, builds[index], load) for index in order}
+                    for index, result in results.items():
+                        costs[name][index].append(result.result())
+
+        take_turns(lambda _: _replica_loads(arguments.pods, "without a policy"))
+        for build in builds:
+            fixtures = kubesim.request_loads(build.cluster.plane, objects=100)
+            build.request = running.enter_context(fixtures)
+        take_turns(lambda turn: _loads(turn, arguments.pods))
     header = ("", "other, /s", "this, /s", "ratio", "other, CPU ms", "this, CPU ms", "ratio")
     print(*table(header, (_row(name, *pair) for name, pair in costs.items())), sep="\n")
 
@@ -76,10 +91,9 @@ def main() -> None:
 def _start(running: ExitStack, directory: Path, program: Path, pods: int) -> Build:
     starting = planes.decube(directory, program, DECUBE_ORCHESTRATOR_NODE_TIMEOUT=NODE_TIMEOUT)
     plane = running.enter_context(starting)
-    request = running.enter_context(kubesim.request_loads(plane, objects=100))
     cluster = running.enter_context(kubesim.cluster(plane, 10 + pods // PODS_PER_NODE))
     cluster.set_paused(is_paused=True)
-    return Build(cluster, request)
+    return Build(cluster)
 
 
 def _run(build: Build, load: Callable[[Build], Cost]) -> Cost:
@@ -89,7 +103,16 @@ def _run(build: Build, load: Callable[[Build], Cost]) -> Cost:
     return cost
 
 
-def _loads(turn: int, pods: int) -> dict[str, Callable[[Build], Cost]]:
+def _replica_loads(pods: int, case: str) -> Loads:
+    return {
+        f"pods of a ReplicaSet {case}, until they run": lambda build: _scale_up(
+            build.cluster.plane, pods
+        ),
+        f"their deletion {case}": lambda build: _delete(build.cluster.plane, pods),
+    }
+
+
+def _loads(turn: int, pods: int) -> Loads:
     def simulated(command: str, **flags: float | str) -> Callable[[Build], Cost]:
         flags["namespace"] = f"{command}-{turn}"
         return lambda build: _cost(build.cluster.load(command, **flags))
@@ -98,8 +121,7 @@ def _loads(turn: int, pods: int) -> dict[str, Callable[[Build], Cost]]:
         return lambda build: _cost(build.request(name))
 
     return {
-        "pods of a ReplicaSet, until they run": lambda build: _scale_up(build.cluster.plane, pods),
-        "their deletion": lambda build: _delete(build.cluster.plane, pods),
+        **_replica_loads(pods, "with a policy"),
         "single pods; CPU with their deletion": simulated("schedule", pods=pods),
         "ConfigMap creates": simulated("create", keep=True, **{"for": "1s"}),
         **{name: requested(name) for name in REQUEST_LOADS},
