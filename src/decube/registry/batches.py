@@ -8,12 +8,12 @@ The transactions start together and share the store's sync.
 from __future__ import annotations
 
 from collections import defaultdict
-from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, TypeVar
 
 from decube.kit.errors import DecubeError, Invalid, TooLarge
 from decube.kit.tasks import run_all
 from decube.kube.errors import StatusError
-from decube.kube.metadata import namespace_of
+from decube.kube.metadata import name_of, namespace_of
 from decube.registry.conflicts import RETRIES_EXHAUSTED_REASONS
 from decube.registry.options import WriteOptions
 from decube.registry.prepared import CommittedWrite, PreparedWrite
@@ -43,6 +43,13 @@ _COPIED_BYTES_MAX: Final = 1024 * 1024
 """The total size of the replicas that are written together."""
 
 
+class CreatedReplica(NamedTuple):
+    """What is kept of a stored replica. Its `CommittedWrite` would keep a copy of the template."""
+
+    name: str
+    revision: int
+
+
 async def write_each(
     items: Sequence[_ItemT], write: Callable[[_ItemT], Awaitable[_ResultT]]
 ) -> list[_ResultT | WriteError]:
@@ -70,7 +77,7 @@ async def write_each(
 
 async def create_replicas_from_template(
     registry: Registry, kind: ResourceKind, template: Object, options: WriteOptions, count: int
-) -> list[WriteOutcome]:
+) -> list[CreatedReplica | WriteError]:
     """Prepare an object once, and commit `count` copies, each with its own name and uid.
 
     Raises `StatusError` if the template is rejected. Once a copy has failed, no further batch
@@ -80,11 +87,11 @@ async def create_replicas_from_template(
     size_bytes = len(encode_for_storage(kind, prepared.new))
     batch_size = max(1, min(BATCH_SIZE_MAX, _COPIED_BYTES_MAX // size_bytes))
 
-    async def commit_replica(_: int) -> CommittedWrite:
+    async def commit_replica(_: int) -> CreatedReplica:
         (committed,) = await registry.commit([await registry.prepare_replica(prepared)])
-        return committed
+        return CreatedReplica(name_of(committed.obj), committed.revision)
 
-    outcomes: list[WriteOutcome] = []
+    outcomes: list[CreatedReplica | WriteError] = []
     for start in range(0, count, batch_size):
         batch = await write_each(range(start, min(start + batch_size, count)), commit_replica)
         outcomes += batch

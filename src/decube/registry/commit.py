@@ -120,7 +120,7 @@ class Committer:
         revision = 0
         if first.options.is_dry_run:
             await self._check_dry_run(writes, self._quota_charges(encoded))
-        elif {write.effect for write in writes} != {"none"}:
+        elif first.effect != "none" or any(write.effect != "none" for write in writes):
             charges = self._quota_charges(encoded)
             txn = await self._build_txn(encoded)
             await next_stage()
@@ -137,7 +137,7 @@ class Committer:
     def _quota_charges(self, encoded: _Encoded) -> list[QuotaWrite]:
         """Return what quotas are charged with. They never delay a deletion."""
         first, _ = encoded[0]
-        if first.operation == "DELETE" or not self._quotas.may_limit(first.kind):
+        if first.operation == "DELETE" or not self._quotas.may_limit(first.kind, first.new):
             return []
         if first.options.is_quota_exempt:
             self._quotas.require_room_for_exempt_object(first.kind, first.new)

@@ -38,12 +38,14 @@ if TYPE_CHECKING:
         PodCondition,
         PodStatus,
     )
-    from decube.registry.batches import WriteOutcome
-    from decube.registry.prepared import CommittedWrite
+    from decube.registry.batches import WriteError
     from decube.registry.service import Registry
     from decube.scheduler.algorithm import PodAwaitingVolumeBinding, PodBinding, SchedulingFailure
     from decube.scheduler.queue import QueuedPod
     from decube.store.types import KeyValue
+
+    _Outcomes = Sequence[int | WriteError]
+    """For each pod its new `resourceVersion`, 0 if it was unchanged, or why its update failed."""
 
 _log = structlog.get_logger("decube.scheduler")
 
@@ -71,7 +73,7 @@ class Binder:
         """Bind pods to nodes. Return each pod's new `resourceVersion`, 0 if its binding failed."""
         now = rfc3339(self._clock.now())
         labels_for = self._registry.pod_topology_labels_for_node
-        outcomes: Sequence[WriteOutcome]
+        outcomes: _Outcomes
         try:
             updates = [
                 _new_pod_binding_update(binding, await labels_for(binding.node), now)
@@ -81,9 +83,7 @@ class Binder:
         except (StatusError, DecubeError) as error:
             outcomes = [error] * len(bindings)
         _log_failed_updates("failed to bind pods", outcomes)
-        revisions = [
-            0 if isinstance(outcome, Exception) else outcome.revision for outcome in outcomes
-        ]
+        revisions = [0 if isinstance(outcome, Exception) else outcome for outcome in outcomes]
         for (pod, node), revision in zip(bindings, revisions, strict=True):
             if revision:
                 message = f"Successfully assigned {'/'.join(pod.key)} to {node}"
@@ -152,25 +152,25 @@ class Binder:
             return {failure.pod for failure in failures}
         return to_retry
 
-    async def _update_gang(self, updates: Sequence[_PodUpdate]) -> Sequence[WriteOutcome]:
+    async def _update_gang(self, updates: Sequence[_PodUpdate]) -> _Outcomes:
         """Update all pods or none, unless they exceed the limits of one transaction."""
         if len(updates) <= BATCH_SIZE_MAX:
             with suppress(*TRANSACTION_LIMIT_ERRORS):
                 return await self._commit_updates(updates)
         return await self._update_each(updates)
 
-    async def _update_each(self, updates: Sequence[_PodUpdate]) -> Sequence[WriteOutcome]:
-        async def update_alone(update: _PodUpdate) -> CommittedWrite:
-            (committed,) = await self._commit_updates([update])
-            return committed
+    async def _update_each(self, updates: Sequence[_PodUpdate]) -> _Outcomes:
+        async def update_alone(update: _PodUpdate) -> int:
+            (revision,) = await self._commit_updates([update])
+            return revision
 
         return await write_each(updates, update_alone)
 
-    async def _commit_updates(self, updates: Sequence[_PodUpdate]) -> list[CommittedWrite]:
+    async def _commit_updates(self, updates: Sequence[_PodUpdate]) -> list[int]:
         """Update pods in one transaction. Admission, and so a webhook, does not see them."""
         registry, options = self._registry, WriteOptions(is_validated=True, is_best_effort=True)
         writes = [await registry.prepare_update(PODS, *update, options) for update in updates]
-        return await registry.commit(writes)
+        return [committed.revision for committed in await registry.commit(writes)]
 
     async def _set_selected_node_on_claim(self, claim_key: ObjectKey, node: str) -> None:
         """Annotate a claim with the selected node, for its provisioner."""
@@ -225,7 +225,7 @@ def _is_stale_pod_error(error: Exception) -> bool:
     return isinstance(error, StatusError) and error.reason in ("NotFound", "Conflict")
 
 
-def _log_failed_updates(message: str, outcomes: Sequence[WriteOutcome]) -> None:
+def _log_failed_updates(message: str, outcomes: _Outcomes) -> None:
     errors = (outcome for outcome in outcomes if isinstance(outcome, Exception))
     if unexpected := [error for error in errors if not _is_stale_pod_error(error)]:
         _log.warning(message, count=len(unexpected), error=str(unexpected[0]))

@@ -292,6 +292,18 @@ async def test_a_quota_is_charged_with_the_sum_of_a_commit(
     assert Counter(reasons(await commit_in_batches(registry, writes))) == {"": 2, "Forbidden": 1}
 
 
+async def test_the_first_quota_of_a_namespace_applies_at_once(registry: Registry) -> None:
+    """Namespaces without a quota skip the check, which is only right if the cache is current."""
+    other = {"metadata": {"name": "other", "namespace": "b"}, "spec": {"hard": {"pods": "1"}}}
+    await registry.create(RESOURCE_QUOTAS, other, WriteOptions())
+    assert not await registry.can_replicas_share_admission(CONFIG_MAPS, "b")  # waits for the cache
+    writes = await creates(registry, [config_map(0)])
+    assert not registry.quotas.may_limit(CONFIG_MAPS, writes[0].new)
+    await limit(registry, "configmaps", 0)
+    with pytest.raises(StatusError, match="exceeded quota"):
+        await registry.commit(writes)
+
+
 async def test_replicas_of_two_servers_stay_within_a_quota(
     registry: Registry, store: Store
 ) -> None:

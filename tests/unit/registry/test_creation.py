@@ -12,7 +12,6 @@ from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
 from decube.kube.errors import StatusError
 from decube.kube.kinds import CONFIG_MAPS, NAMESPACES, PODS
-from decube.kube.metadata import key_of
 from decube.registry.batches import create_replicas_from_template
 from decube.registry.options import DeleteOptions, WriteOptions
 from decube.registry.service import Registry
@@ -42,11 +41,12 @@ async def test_copies_differ_in_name_uid_and_version(registry: Registry, size: i
     outcomes = await create_replicas_from_template(
         registry, CONFIG_MAPS, body, WriteOptions(), count
     )
-    created = [await registry.get(CONFIG_MAPS, *key_of(outcome.obj)) for outcome in outcomes]
+    created = [await registry.get(CONFIG_MAPS, "default", outcome.name) for outcome in outcomes]
     assert len({item["metadata"]["uid"] for item in created}) == count
     assert len({item["metadata"]["resourceVersion"] for item in created}) == count
     assert all(item["data"] == body["data"] for item in created)
-    assert created == [outcome.obj for outcome in outcomes]
+    versions = [str(outcome.revision) for outcome in outcomes]
+    assert [item["metadata"]["resourceVersion"] for item in created] == versions
 
 
 async def test_copies_need_a_namespace(registry: Registry) -> None:

@@ -412,7 +412,7 @@ async def _create_replicas(
         if isinstance(outcome, Exception):
             result.record_write_error(step, outcome)
         else:
-            result.record_write(step, outcome.revision, name_of(outcome.obj))
+            result.record_write(step, outcome.revision, outcome.name)
 
 
 async def _send_api_write(registry: Registry, step: Step, field_manager: str) -> tuple[int, str]:

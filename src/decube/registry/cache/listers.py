@@ -231,6 +231,13 @@ class ObjectLister:
                 return False
         return True
 
+    def is_namespace_synced_and_empty(self, kind: ResourceKind, namespace: str) -> bool:
+        """Return True if a kind's cache is current and holds no object of a namespace."""
+        cache = self._watch_caches.for_kind(kind).cache
+        if namespace in cache.values("namespace"):
+            return False
+        return self._has_cache_seen_this_servers_writes(kind, cache)
+
     def _has_cache_seen_this_servers_writes(
         self, kind: ResourceKind, cache: Cache[IndexedObjectFields]
     ) -> bool:

@@ -132,12 +132,16 @@ class QuotaEnforcer:
         rows = listers.list_raw_from_cache(RESOURCE_QUOTAS, namespace) if listers else ()
         return read_storage_allowance(rows) if rows else _UNLIMITED
 
-    def may_limit(self, kind: ResourceKind) -> bool:
-        """Return whether a quota may apply to a kind. It is cheap, and False without any quota."""
+    def may_limit(self, kind: ResourceKind, item: Object) -> bool:
+        """Return whether an object's namespace may have a quota. It is cheap, and never waits."""
         listers = self._listers
-        if listers is None or not kind.is_namespaced:
+        if (
+            listers is None
+            or not kind.is_namespaced
+            or listers.are_caches_synced_and_empty(_QUOTAS)
+        ):
             return False
-        return not listers.are_caches_synced_and_empty(_QUOTAS)
+        return not listers.is_namespace_synced_and_empty(RESOURCE_QUOTAS, namespace_of(item))
 
     def require_room_for_exempt_object(self, kind: ResourceKind, item: Object) -> None:
         """Raise a 403 `StatusError` if a namespace stores far more than its quotas allow."""
@@ -164,7 +168,7 @@ class QuotaEnforcer:
         403 `StatusError` if one would be exceeded, and a 429 if the namespace writes too much.
         """
         listers = self._listers
-        if listers is None or not writes or not self.may_limit(writes[0].kind):
+        if listers is None or not writes or not self.may_limit(writes[0].kind, writes[0].item):
             return store.txn(txn)
         bytes_max = self.storage_allowance(namespace_of(writes[0].item)).bytes_max
         if bytes_max is not None:
