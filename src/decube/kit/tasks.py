@@ -107,8 +107,9 @@ async def run_all(*awaitables: Awaitable[T]) -> list[T]:
     tasks = [asyncio.ensure_future(awaitable) for awaitable in awaitables]
     try:
         return await asyncio.gather(*tasks)
-    finally:
+    except BaseException:
         await cancel_and_wait(*tasks)
+        raise
 
 
 async def for_each_concurrently(
