@@ -57,6 +57,7 @@ PREFIXES: Final = {
     "jobs-paused": "guarded",
     "jobs-server-secret": "guarded",
     "keyring": "guarded",
+    "keyring-handover": "guarded",
     "kubernetes": "objects",
     "leader": "guarded",
     "lease-names": "open",
