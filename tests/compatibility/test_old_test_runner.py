@@ -28,7 +28,7 @@ ERROR = "tests/cli/test_a.py:7: in test_b\ntests/cli/test_a.py:3: in check"
     ],
 )
 def test_a_result_is_counted_once(outcome: str, listed: dict[str, str], column: str) -> None:
-    entries = {test: Listed(kind, 7) for test, kind in listed.items()}
+    entries = {test: Listed(kind, [7]) for test, kind in listed.items()}
     verdict = judge(
         [Result(TEST, outcome, 0, ERROR)], entries, ["cli/test_a.py"], allows_skips=True
     )
@@ -38,13 +38,13 @@ def test_a_result_is_counted_once(outcome: str, listed: dict[str, str], column: 
 
 def test_a_listed_test_that_fails_at_another_line_is_unexpected() -> None:
     """It may be listed for its message, and fail before that for its exit code."""
-    results, listed = [Result(TEST, "failed", 0, ERROR)], {TEST: Listed("wording", 8)}
+    results, listed = [Result(TEST, "failed", 0, ERROR)], {TEST: Listed("wording", [8])}
     problem = judge(results, listed, [], allows_skips=True).problems[TEST]
-    assert problem.startswith("failed at line 7, and is listed for line 8")
+    assert problem.startswith("failed at line 7, and is listed for [8]")
 
 
 def test_a_listed_test_that_does_not_exist_is_unexpected() -> None:
-    verdict = judge([], {TEST: Listed("wording", 7)}, ["cli/test_a.py"], allows_skips=True)
+    verdict = judge([], {TEST: Listed("wording", [7])}, ["cli/test_a.py"], allows_skips=True)
     assert verdict.problems == {TEST: "is listed, but did not run"}
 
 

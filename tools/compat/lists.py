@@ -40,10 +40,10 @@ class Selection(NamedTuple):
 
 
 class Listed(NamedTuple):
-    """Why a test may fail, and at which line of its file. A failure elsewhere is another one."""
+    """Why a test may fail, and at which lines of its file. A failure elsewhere is another one."""
 
     kind: str
-    line: int
+    lines: list[int]
 
 
 def read_selection() -> Selection:
@@ -62,7 +62,10 @@ def read_listed(release: str) -> dict[str, Listed]:
                 raise ValueError(f"{name}: a failure needs a reason, and a kind of {kinds}")
             for test, lines in failure["tests"].items():
                 if release in lines:
-                    listed[test] = Listed(failure["kind"], lines[release])
+                    given = lines[release]  # Several lines are for a test with a race.
+                    listed[test] = Listed(
+                        failure["kind"], given if isinstance(given, list) else [given]
+                    )
     return listed
 
 

@@ -15,6 +15,7 @@ from tests.support.no_metadata import NO_METADATA
 
 from tools.compat.tree import TREES, python_of
 from tools.servers import ROOT
+from tools.signals import restore_signals
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
@@ -113,7 +114,13 @@ def run_tests(  # noqa: PLR0913 - by name
         command += ["-n", str(processes), "--dist=loadfile"] if processes > 1 else []
         environment = _environment(Path(scratch)) | ({"TEST_COLD_START": "1"} if is_cold else {})
         sys.stdout.flush()
-        ended = subprocess.run([*_isolation(), *command], cwd=tree, env=environment, check=False)
+        ended = subprocess.run(
+            [*_isolation(), *command],
+            cwd=tree,
+            env=environment,
+            check=False,
+            preexec_fn=restore_signals,
+        )
     if ended.returncode not in _RAN:
         raise RunError(f"pytest ended with {ended.returncode} in {tree}")
 

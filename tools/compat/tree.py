@@ -96,6 +96,10 @@ def _unpack(release: str, tree: Path) -> None:
     for directory in ("src", "tests", "tools"):
         for module in (tree / directory).rglob("*.py"):
             module.write_text(rename_imports(module.read_text(), keeps_public=directory != "src"))
+    for module in (tree / "tests/support").rglob("bare_machine.py"):
+        # Otherwise later tests would find the pods of this machine, and take its containerd.
+        private = "var/lib/containerd var/lib/decube-containerd "
+        module.write_text(module.read_text().replace("var/lib/containerd ", private))
     for name, replacement in _REPLACED.items():
         if (path := tree / name).parent.is_dir():
             path.unlink(missing_ok=True)

@@ -40,10 +40,10 @@ def judge(
         names = (result.test, result.test.partition("[")[0])
         entry = next((listed[name] for name in names if name in listed), None)
         unseen.difference_update(names)
-        if result.outcome == "failed" and entry and entry.line == result.line:
+        if result.outcome == "failed" and entry and result.line in entry.lines:
             counts[entry.kind] += 1
         elif result.outcome == "failed":
-            known = f"is listed for line {entry.line}" if entry else "is not listed"
+            known = f"is listed for {entry.lines}" if entry else "is not listed"
             problems[result.test] = f"failed at line {result.line}, and {known}\n{result.error}"
         elif result.outcome == "skipped" and not allows_skips:
             problems[result.test] = f"was skipped\n{result.error}"
