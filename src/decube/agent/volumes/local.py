@@ -297,6 +297,8 @@ def compute_desired_directory_state(
     pod_uid = pod_uid or last.pod_uid
     is_changed = not is_same or pod_uid != last.pod_uid
     generation = max(generation, last.generation) + is_changed
+    if not exists and not is_same:
+        generation += 1  # So that a `recreate` that stays behind differs from this `Pending`.
     return DesiredVolumeDirectoryState(
         VolumeDirectoryState.PRESENT, replace(current, generation=generation, pod_uid=pod_uid)
     )

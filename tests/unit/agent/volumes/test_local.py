@@ -95,6 +95,18 @@ def test_a_restored_pending_volume_whose_files_are_lost_waits_for_a_request(
     assert plan.state == VolumeDirectoryState.PRESENT
 
 
+def test_lost_files_are_reported_if_the_volume_was_retained_before_its_first_use() -> None:
+    """The restored volume looked like one that was recreated, and got an empty directory."""
+    retained = volume("Bound", policy="Retain", generation=0, state=VolumeDirectoryState.PENDING)
+    record = compute_desired_directory_state(retained, None, exists=False, pod_uid="pod").record
+    restored = volume("Bound", generation=0, state=VolumeDirectoryState.PENDING)
+    plan = compute_desired_directory_state(restored, record, exists=False, pod_uid="next")
+    assert plan.state == VolumeDirectoryState.MISSING
+    recreated = volume("Bound", generation=plan.generation, state=VolumeDirectoryState.PENDING)
+    plan = compute_desired_directory_state(recreated, record, exists=False, pod_uid="next")
+    assert plan.state == VolumeDirectoryState.PRESENT
+
+
 def test_a_restored_volume_catches_up_unless_it_was_retained_since() -> None:
     restored = volume("Bound", generation=1)
     record = compute_desired_directory_state(restored, RECORD, exists=True).record
