@@ -72,6 +72,8 @@ class DeleteRequest(msgspec.Struct, frozen=True):
     prepare_removal: Callable[[Object], Awaitable[None]] | None = None
     cached: KeyValue | None = None
     """The object in the watch cache, which has checked that it is readable."""
+    is_best_effort: bool = False
+    """As in `WriteOptions`."""
 
 
 class ObjectDeleter:
@@ -122,7 +124,9 @@ class ObjectDeleter:
             key=row.key,
             operation="DELETE",
             effect=effect,
-            options=WriteOptions(is_dry_run=bool(options.dry_run)),
+            options=WriteOptions(
+                is_dry_run=bool(options.dry_run), is_best_effort=request.is_best_effort
+            ),
             new=new,
             old=old,
             row=row,

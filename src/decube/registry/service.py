@@ -259,9 +259,8 @@ class Registry:
             cached = self._listers.get_raw_from_cache(kind, key)
         # Other controllers replace pods, which is only safe after their agents have stopped them.
         can_skip_grace = client.user is not None or client.is_cleanup
-        request = DeleteRequest(
-            kind, key, options, admit, prepare_removal if can_skip_grace else None, cached
-        )
+        removal = prepare_removal if can_skip_grace else None
+        request = DeleteRequest(kind, key, options, admit, removal, cached, client.is_best_effort)
         async with (
             self.quotas.pause_quota_updates(namespace) if kind is RESOURCE_QUOTAS else nullcontext()
         ):

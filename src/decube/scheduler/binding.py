@@ -207,9 +207,12 @@ class Binder:
             return {**pod, "status": _status_with_condition(pod, condition, now)}
 
         try:
-            options = WriteOptions(manager="kube-scheduler", subresource="status")
+            options = WriteOptions(
+                manager="kube-scheduler", subresource="status", is_best_effort=True
+            )
             await self._registry.update(PODS, key, add_disruption_condition, options)
-            await self._registry.delete(PODS, *key, DeleteOptions(preconditions={"uid": uid}))
+            deletion = DeleteOptions(preconditions={"uid": uid})
+            await self._registry.delete(PODS, *key, deletion, WriteOptions(is_best_effort=True))
         except StatusError as error:
             _log.info("failed to preempt a pod", pod="/".join(key), error=error.message)
             return False

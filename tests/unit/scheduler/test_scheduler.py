@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
+from itertools import count
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -341,6 +342,35 @@ async def test_a_pod_that_keeps_changing_delays_no_other(
     await is_being_bound.wait()
     await cluster.pod("a")
     assert await cluster.node_of("a") == "node-1"
+
+
+@pytest.mark.parametrize("quiet_writes", [0, 1], ids=["condition", "deletion"])
+async def test_a_victim_that_keeps_changing_delays_no_other_pod(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, quiet_writes: int
+) -> None:
+    """The scheduler repeated each write of the preemption for 30 s, and all other pods waited."""
+    monkeypatch.setattr("decube.registry.conflicts.RETRY_S_MAX", 2 * WAIT_S_MAX)
+    await cluster.node("node-1", cpu="1")
+    await cluster.pod("busy", terminationGracePeriodSeconds=0)
+    await cluster.node_of("busy")
+    key, send, writes = PODS.key("default", "busy"), cluster.store.txn, count()
+    is_being_preempted = asyncio.Event()
+
+    async def rewrite_and_send(request: Txn) -> TxnResult:
+        is_for_victim = any(compare.range.key == key for compare in request.compares)
+        if is_for_victim and next(writes) >= quiet_writes:
+            busy = await read_stored_object(cluster.store, PODS, "default", "busy")
+            await send(Txn(success=(Put(key, busy.value),)))
+            is_being_preempted.set()
+        return await send(request)
+
+    monkeypatch.setattr(cluster.store, "txn", rewrite_and_send)
+    await cluster.pod("urgent", priorityClassName="system-node-critical", priority=2000001000)
+    await is_being_preempted.wait()
+    await cluster.pod("small", containers=[{"name": "main", "image": "web"}])
+    assert await cluster.node_of("small") == "node-1"
+    monkeypatch.setattr(cluster.store, "txn", send)
+    assert await cluster.node_of("urgent") == "node-1"
 
 
 async def test_a_pod_that_cannot_be_read_delays_no_other(cluster: Cluster) -> None:
