@@ -69,7 +69,9 @@ def test_unknown_clients_keep_to_their_share_while_a_user_is_served(
     """600 unfinished requests without credentials took 841 MiB."""
     share = port, "unknown"
     evicted = ada.port_metric("evictions_total")[share]
-    with closing(Flooder(has_tls=True)) as flooder:
+    # A user's new connection is unknown at first. It shares the fate of a flood from its address,
+    # which a busy server may still be reading.
+    with closing(Flooder(has_tls=True, source="127.0.0.2")) as flooder:
         flooder.send(server.ports[port], FLOODS[port][what], CONNECTIONS.get(what, 12))
         wait_until(lambda: ada.port_metric("evictions_total")[share] > evicted, "some are evicted")
         ada.check_is_served()

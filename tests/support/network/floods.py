@@ -92,10 +92,16 @@ class Flooder:
     """Keeps the newest connections of floods open until `close`."""
 
     def __init__(
-        self, *, has_tls: bool, connections_max: int = 1_000, unread_s: float = 0.02
+        self,
+        *,
+        has_tls: bool,
+        connections_max: int = 1_000,
+        unread_s: float = 0.02,
+        source: str = "127.0.0.1",
     ) -> None:
         """Stop sending on a connection once the server has read nothing for `unread_s`."""
         self._unread_s = unread_s
+        self._source = source
         self._has_tls = has_tls
         self._connections_max = connections_max
         self._open: deque[socket.socket] = deque()
@@ -104,7 +110,9 @@ class Flooder:
         """Open connections to a port of this machine. The server may close them at any time."""
         context = tls_context(flood.protocol) if self._has_tls and flood.protocol else None
         for _ in range(connections):
-            connection = socket.create_connection(("127.0.0.1", port), _CONNECT_S)
+            connection = socket.create_connection(
+                ("127.0.0.1", port), _CONNECT_S, (self._source, 0)
+            )
             with suppress(OSError):
                 connection = context.wrap_socket(connection) if context else connection
                 connection.settimeout(self._unread_s)
