@@ -77,7 +77,6 @@ __all__ = [
     "StoreError",
     "TlsConnector",
     "Watch",
-    "__version__",
     "decode_range_response",
     "decode_txn_response",
     "decode_watch_response",
@@ -94,8 +93,6 @@ __all__ = [
     "read_log",
     "with_sorted_keys",
 ]
-
-__version__: str
 
 class StoreError(Exception):
     """An error of the engine: `args` is kind, message, attributes.

@@ -1,4 +1,4 @@
-"""What is said in two places is said the same in both."""
+"""The product has one version, and its tools are pinned."""
 
 from __future__ import annotations
 
@@ -8,10 +8,11 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 
 
-def test_python_and_rust_tell_one_version() -> None:
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
-    workspace = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
-    assert project == workspace
+def test_the_crates_have_no_version_of_their_own() -> None:
+    """With one, each release would compile the core anew, and two places could disagree."""
+    packages = [tomllib.loads(path.read_text())["package"] for path in ROOT.glob("crates/*/Cargo.toml")]
+    assert packages
+    assert [package["name"] for package in packages if "version" in package] == []
 
 
 def test_development_tools_are_pinned_exactly() -> None:

@@ -174,7 +174,7 @@ pub(crate) fn guarded_store() -> Status {
     Status::permission_denied(
         "etcdserver: permission denied: the store has jobs or objects of the Kubernetes API, so \
          this call needs the owner of the server or an administrator's certificate \
-         (O=system:masters); see docs/etcd-differences.md",
+         (O=system:masters); see `decube manual etcd-differences`",
     )
 }
 

@@ -43,8 +43,6 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// The engine, its etcd listener, the client of a remote etcd, HTTP, protobuf and gossip.
 #[pymodule]
 mod _native {
-    use pyo3::prelude::*;
-
     #[pymodule_export]
     use crate::convert::wire::{
         decode_range_response, decode_txn_response, decode_watch_response, encode_range_request,
@@ -97,9 +95,4 @@ mod _native {
     use crate::replication::PyReplication;
     #[pymodule_export]
     use crate::watch::PyWatch;
-
-    #[pymodule_init]
-    fn init(module: &Bound<'_, PyModule>) -> PyResult<()> {
-        module.add("__version__", env!("CARGO_PKG_VERSION"))
-    }
 }

@@ -65,6 +65,7 @@ from decube.kube.errors import StatusError, bad_request
 from decube.kube.kinds import API_SERVICES, REVIEW_GROUPS
 from decube.kube.networks import NETWORKS_PATH, RESERVED_ADDRESSES_PATH
 from decube.kube.usage.kinds import USAGE_GROUPS
+from decube.kit.version import product_version
 from decube.kube.version import GIT_VERSION
 from decube.registry.storage.node_leases import LeaseRenewalFastPath, NodeLeaseStore
 
@@ -91,6 +92,7 @@ VERSION: Final = {
     "major": "1",
     "minor": "37",
     "gitVersion": GIT_VERSION,
+    "decubeVersion": product_version(),
     "platform": "linux/amd64",
     # Strictly typed clients, such as the Python one, require these fields.
     "gitCommit": "",

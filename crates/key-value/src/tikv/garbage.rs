@@ -40,7 +40,7 @@ impl Tikv {
             if !self.is_shared.swap(true, Ordering::Relaxed) {
                 tracing::warn!(
                     "the storage cluster has keys of other programs, so one of them must collect \
-                     its garbage: see docs/howto/tikv.md"
+                     its garbage: see `decube manual tikv`"
                 );
             }
             return self.resolve_range(&prefix, prefix.clone(), end, old).await.map(drop);

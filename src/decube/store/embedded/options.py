@@ -8,6 +8,7 @@ import msgspec
 
 from decube.kit.errors import Invalid
 from decube.kit.net.port_budget import DEFAULT_BUDGET, PortBudget
+from decube.kit.version import product_version
 from decube.model.reserved_keys import OwnerToken
 from decube.store.types import REQUEST_BYTES_MAX
 
@@ -121,7 +122,7 @@ class EtcdListenerOptions(msgspec.Struct, frozen=True, kw_only=True):
     advertise_client_urls: tuple[str, ...] = ()
     advertise_peer_urls: tuple[str, ...] = ()
     member_name: str = "default"
-    product_version: str = ""
+    product_version: str = msgspec.field(default_factory=product_version)
     request_bytes_max: int = REQUEST_BYTES_MAX
     connections_max: int = 20_000
     budget: PortBudget = DEFAULT_BUDGET

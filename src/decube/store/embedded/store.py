@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVarTuple
 from decube import _native
 from decube.kit.errors import Closed, Exhausted, NotFound
 from decube.kit.flusher import Flusher
+from decube.kit.version import product_version
 from decube.store.embedded.dump import EmbeddedDump, install_dump
 from decube.store.embedded.errors import translate
 from decube.store.embedded.listener import EtcdListener
@@ -244,8 +245,8 @@ class EmbeddedStore:
         stats = self.statistics()
         return StoreStatus(
             backend=self.backend,
-            program=f"DeCube {_native.__version__}",
-            version=_native.__version__,
+            program=f"DeCube {product_version()}",
+            version=product_version(),
             revision=Revision(stats["revision"]),
             db_size_bytes=stats["db_size_bytes"],
             db_size_in_use_bytes=stats["db_size_in_use_bytes"],

@@ -1,5 +1,5 @@
 //! `/metrics` in Prometheus' text format. Metrics that match etcd's have etcd's names, types and
-//! texts; docs/metrics.md lists the differences.
+//! texts; docs/reference/metrics.md lists the differences.
 
 mod calls;
 mod engine;
