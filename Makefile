@@ -136,7 +136,7 @@ test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/metrics-s
 store-under-test:
 	cargo build $(TESTED_CRATES) --example store_under_test
 
-bench: build venv peers kine redis kubernetes tools/peers/bin/envtest-start tools/peers/bin/kubesim ## compare with etcd and Kubernetes; writes docs/benchmarks.md
+bench: build venv peers kine redis kubernetes tools/peers/bin/envtest-start tools/peers/bin/kubesim ## compare with etcd and Kubernetes; writes docs/reference/benchmarks.md
 	$(UV) sync --frozen --no-install-project --inexact --group bench --python $(BIN)/python
 	$(BIN)/python -m tools.bench
 
@@ -294,13 +294,13 @@ tools/web/node_modules/.package-lock.json: tools/web/package.json tools/web/pack
 	@if command -v npm >/dev/null; then cd tools/web && npm ci --silent; \
 	else echo "web-tools: npm is not installed, so the web page is not checked for accessibility"; fi
 
-conformance: build venv conformance-programs ## run all of Kubernetes' conformance specs on real nodes, as root; writes docs/conformance.md
-	$(BIN)/python -m tools.conformance run --page docs/conformance.md
+conformance: build venv conformance-programs ## run all of Kubernetes' conformance specs on real nodes, as root; writes docs/reference/conformance.md
+	$(BIN)/python -m tools.conformance run --page docs/reference/conformance.md
 
 conformance-programs: peers kubernetes tools/peers/bin/e2e.test
 
 runtime-validation: build venv tools/peers/bin/critest ## run the CRI validation suite on containerd and on the simulated runtime
-	$(BIN)/python -m tools.runtime_validation --page docs/runtime-validation.md
+	$(BIN)/python -m tools.runtime_validation --page docs/reference/runtime-validation.md
 
 # If it cannot be built, the other peers are still measured.
 kine: ## build a peer of `make bench`, which takes minutes

@@ -4,7 +4,7 @@
 #     docker compose -f deploy/compose-cluster.yaml up --build --wait
 #
 # Only this machine can connect to the published ports, because REST and gRPC have no TLS. etcd requires a certificate, see
-# docs/howto/three-machines.md.
+# docs/operate/three-machines.md.
 name: decube-cluster
 
 x-node: &node

@@ -185,7 +185,7 @@ def permission_in(text: str) -> Permission:
 
 
 def permissions_page(notice: str) -> str:
-    """Return docs/permissions.md."""
+    """Return docs/reference/permissions.md."""
     rest = [
         (f"`{method} {path}`", needed.permission)
         for method, path, needed in sorted(
@@ -212,15 +212,15 @@ _HEADER: Final = "| {} | needs | lowest role |\n|---|---|---|\n"
 _HEAD: Final = """# Permissions
 
 {notice}
-What each command, route and call needs while [access control](howto/access.md) is on, as a verb and
-a resource with its API group. The last column is the least privileged built-in role that has
-this permission. `decube access can-i VERB RESOURCE` checks your own. Entries marked with † need
-it even without access control, in [guarded mode](howto/access.md#guarded-mode).
+What each command, route and call needs while [access control](../operate/access.md) is on, as a
+verb and a resource with its API group. The last column is the least privileged built-in role that
+has this permission. `decube access can-i VERB RESOURCE` checks your own. Entries marked with † need
+it even without access control, in [guarded mode](../operate/access.md#guarded-mode).
 
 A route that can watch needs the verb `watch` for that. `decube kv` uses the etcd port, and the REST
 API only to find it. An executor needs no role: its token authorizes calls for its own name.
 `decube jobs run --wait` also needs what `jobs logs` needs, and a job can be
-[restricted to groups](howto/jobs.md#who-may-run-a-job). Commands such as `decube get` need the
+[restricted to groups](../start/jobs.md#who-may-run-a-job). Commands such as `decube get` need the
 permissions for the Kubernetes objects that they read and change.
 """
 

@@ -72,7 +72,7 @@ may only use its own objects and those of its pods.
 
 
 def roles_page(notice: str) -> str:
-    """Return docs/roles.md."""
+    """Return docs/reference/roles.md."""
     allowed = dict(_permissions())
     ours = {
         group_resource: each

@@ -1,9 +1,9 @@
-# One file for all machines of an etcd cluster. docs/howto/cluster.md explains it.
+# One file for all machines of an etcd cluster. docs/operate/cluster.md explains it.
 apiVersion: decube/v1
 requiredClusterSize: 3
 dataDir: /var/lib/decube-cluster
 
-# The machines: the same list everywhere. Other ways to find them: docs/howto/cluster-discovery.md
+# The machines: the same list everywhere. Other ways to find them: docs/operate/cluster-discovery.md
 discovery:
   initialPeers: [10.0.0.1, 10.0.0.2, 10.0.0.3]
 

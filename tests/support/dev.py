@@ -9,7 +9,7 @@ from typing import Final
 
 from tests.support.tools import ROOT
 
-GUIDE: Final = ROOT / "docs" / "howto" / "dev.md"
+GUIDE: Final = ROOT / "docs/start/dev.md"
 
 
 def guide_block(start: str) -> str:

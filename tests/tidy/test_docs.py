@@ -72,7 +72,7 @@ def test_commands_set_their_variables_first(page: Path) -> None:
 
 def test_figures_in_the_readme_are_those_of_the_benchmarks() -> None:
     figures = re.findall(r"\b\d+\.\d\dx", (ROOT / "README.md").read_text())
-    measured = (ROOT / "docs" / "benchmarks.md").read_text()
+    measured = (ROOT / "docs/reference/benchmarks.md").read_text()
     assert figures, "the headline figures were not found"
     assert [figure for figure in figures if f"**{figure}**" not in measured] == []
 

@@ -36,7 +36,7 @@ def test_each_shell_block_of_a_guide_is_run_or_has_a_reason() -> None:
     followed = followed_guides()
     missing = [
         f"{page.name}: {block.first_line}"
-        for page in sorted(GUIDES.glob("*.md"))
+        for page in GUIDES.values()
         for block in read_blocks(page)
         if block.is_shell and page.name not in followed and not reason_not_to_run(page.name, block)
     ]
@@ -45,7 +45,7 @@ def test_each_shell_block_of_a_guide_is_run_or_has_a_reason() -> None:
 
 @pytest.mark.parametrize("page", NOT_RUN)
 def test_the_reasons_are_about_blocks_and_tests_that_exist(page: str) -> None:
-    texts = [block.text.removeprefix("$ ") for block in read_blocks(GUIDES / page)]
+    texts = [block.text.removeprefix("$ ") for block in read_blocks(GUIDES[page])]
     for start, reason in NOT_RUN[page].items():
         assert any(text.startswith(start) for text in texts), f"no block starts with {start!r}"
         for test in re.findall(r"tests/[\w/.]*\w", reason):

@@ -10,7 +10,9 @@ ROOT = Path(__file__).resolve().parents[2]
 
 def test_the_crates_have_no_version_of_their_own() -> None:
     """With one, each release would compile the core anew, and two places could disagree."""
-    packages = [tomllib.loads(path.read_text())["package"] for path in ROOT.glob("crates/*/Cargo.toml")]
+    packages = [
+        tomllib.loads(path.read_text())["package"] for path in ROOT.glob("crates/*/Cargo.toml")
+    ]
     assert packages
     assert [package["name"] for package in packages if "version" in package] == []
 

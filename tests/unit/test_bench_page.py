@@ -46,7 +46,7 @@ def test_the_summary_quotes_sections_of_different_runs() -> None:
         aging.section(BENCH, rounds, aged=rounds[-5:], new=rounds[:5]),
         sizes.section(BENCH, steps(20, 1500)),
         small_machine.section({"server": 150, "agent": 60}),
-        before=(ROOT / "docs" / "benchmarks.md").read_text(),
+        before=(ROOT / "docs/reference/benchmarks.md").read_text(),
     )
     rows = [row.split(" | ", 1)[1] for row in summary_rows(text)]
     assert rows[:8] == [

@@ -88,7 +88,7 @@ def test_the_unit_waits_for_the_shutdown_and_knows_the_exit_codes() -> None:
     stop_s = int(unit["TimeoutStopSec"][0].removesuffix("s"))
     assert stop_s > load().settings.node.shutdown_timeout.seconds
     for code in unit["RestartPreventExitStatus"][0].split():
-        page = (ROOT / "docs" / "exit-codes.md").read_text()
+        page = (ROOT / "docs/reference/exit-codes.md").read_text()
         assert f"| {code} |" in page
     assert str(int(ExitCode.STORE_UNREACHABLE)) not in unit["RestartPreventExitStatus"][0].split()
 

@@ -113,7 +113,7 @@ def options() -> argparse.Namespace:
     parser.add_argument(
         "--output",
         type=Path,
-        help="the page, whose other sections --only keeps; docs/benchmarks.md unless --quick",
+        help="the page, whose other sections --only keeps; the manual's unless --quick",
     )
     for option, default, what in (
         ("--aging-pods", Sizes.aging_pods, "aging: pods that come and go"),
@@ -129,7 +129,7 @@ def options() -> argparse.Namespace:
     if chosen.quick:
         chosen.rounds = 1
     elif chosen.output is None:
-        chosen.output = processes.ROOT / "docs" / "benchmarks.md"
+        chosen.output = processes.ROOT / "docs/reference/benchmarks.md"
     return chosen
 
 

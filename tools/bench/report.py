@@ -1,4 +1,4 @@
-"""Formats the results as the page `docs/benchmarks.md`."""
+"""Formats the results as the page `docs/reference/benchmarks.md`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ Measured on one machine ({machine}) that also runs the clients. Every acknowledg
 fdatasynced. Where a section has rounds that alternate between the servers, figures are medians of
 {rounds}. Compare the **ratios**: rates depend on the machine, and sections can come from different
 runs. Where clients and server use all cores, the server's CPU per operation is the better measure.
-[performance.md](internals/performance.md) explains where the time goes.
+[performance.md](../internals/performance.md) explains where the time goes.
 
 Repeat it with `make bench`, which takes hours, or replace single sections with
 `.venv/bin/python -m tools.bench --only NAMES`. etcd has a quota that no test reaches, and a data

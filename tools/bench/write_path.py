@@ -6,7 +6,7 @@ The pods of a ReplicaSet are measured twice: they share their admission only unt
 the later loads add a policy, and a quota in another namespace.
 
 On a busy machine only the CPU times mean something, and `--at-once` makes their ratios steadier.
-Nothing is written to `docs/benchmarks.md`.
+Nothing is written to `docs/reference/benchmarks.md`.
 """
 
 from __future__ import annotations

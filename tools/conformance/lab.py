@@ -54,7 +54,7 @@ _SECOND_RUNTIME_HANDLER: Final = """\
 _CONTAINERD_SOCKET: Final = "/run/containerd/containerd.sock"
 _CONTAINERD_VERSION_MIN: Final = ContainerdVersion(2, 1)
 SERVER_SETTINGS: Final = {"orchestrator.address": _API_ADDRESS}
-"""Whatever differs from the defaults. `docs/conformance.md` names these beside the result."""
+"""Whatever differs from the defaults. The manual names these beside the result."""
 
 
 class Lab:

@@ -1,4 +1,4 @@
-"""Presents the results of a run: on the terminal, as a table, and as `docs/conformance.md`."""
+"""Presents the results of a run: on the terminal, as a table, and as a page of the manual."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ for {settings}. The nodes pull from the lab's mirror
 `make conformance` runs all of them, unchanged, in one go and without retries. The specs run against
 a server and two nodes with real containers; those that need a cluster for themselves get a second
 one. A spec that is skipped counts as not passed. The images are stand-ins, built from Kubernetes'
-source and Debian's packages: [the lab](internals/conformance-lab.md) describes them, and how to run
-single specs. This is not a certification by the CNCF. [Limits](limits.md) lists the differences
+source and Debian's packages: [the lab](../internals/conformance-lab.md) describes them, and how to
+run single specs. This is not a certification by the CNCF. [Limits](limits.md) lists the differences
 from Kubernetes that remain.
 
 | area | specs | passed |

@@ -1,4 +1,4 @@
-"""Build a self-contained release of DeCube. docs/internals/releases.md describes it."""
+"""Build a self-contained release of DeCube. docs/internals/releasing.md describes it."""
 
 from __future__ import annotations
 

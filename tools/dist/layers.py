@@ -121,7 +121,7 @@ def run(*command: str | Path, cwd: Path = ROOT, variables: Mapping[str, str] | N
             command, cwd=cwd, env=environment, capture_output=True, text=True, check=False
         )
     except FileNotFoundError:
-        message = f"{command[0]} is not installed: docs/internals/releases.md lists what is needed"
+        message = f"{command[0]} is not installed: docs/internals/releasing.md lists what is needed"
         raise BuildError(message) from None
     if done.returncode:
         output = (done.stderr or done.stdout).strip()

@@ -61,11 +61,11 @@ from decube.kit.cohorts import next_stage
 from decube.kit.durations import parse_duration
 from decube.kit.errors import DecubeError
 from decube.kit.ids import RandomIds
+from decube.kit.version import product_version
 from decube.kube.errors import StatusError, bad_request
 from decube.kube.kinds import API_SERVICES, REVIEW_GROUPS
 from decube.kube.networks import NETWORKS_PATH, RESERVED_ADDRESSES_PATH
 from decube.kube.usage.kinds import USAGE_GROUPS
-from decube.kit.version import product_version
 from decube.kube.version import GIT_VERSION
 from decube.registry.storage.node_leases import LeaseRenewalFastPath, NodeLeaseStore
 

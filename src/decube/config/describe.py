@@ -54,8 +54,8 @@ a value are removed, except from secrets.
 Durations are written as in Go: `1h30m`, `5s`, `100ms`, `0`; days are `7d`. Sizes in bytes may have
 a unit: `512MiB`, `4GiB`. Addresses are `host:port`; `:8080`
 listens on all interfaces, and port 0 selects a free port, which `node.json` in the data directory
-contains. By default only this machine can connect. [Turn on TLS](howto/tls.md) before you listen
-on other interfaces.
+contains. By default only this machine can connect. [Turn on TLS](../operate/tls.md) before you
+listen on other interfaces.
 """
 
 
@@ -80,7 +80,7 @@ def to_json_value(value: object) -> Any:  # noqa: ANN401 - what JSON and YAML ho
 
 
 def render_reference_page() -> str:
-    """Return docs/configuration.md."""
+    """Return docs/reference/configuration.md."""
     parts = [_HEAD]
     for section, struct in sections().items():
         rows = [key for key in keys().values() if key.path.rpartition(".")[0] == section]

@@ -1,6 +1,6 @@
 """All settings. This and `sections/` are the only places where a key is declared.
 
-The loader, the environment variables, `decube config`, the JSON schema and docs/configuration.md
+The loader, the environment variables, `decube config`, the JSON schema and the page of settings
 are derived from the declarations through `keys.py`. The defaults suit a first try on one machine:
 the listeners are on loopback only.
 """

@@ -14,8 +14,8 @@ MAINTENANCE_FAILED: Final = "MaintenanceFailed"
 EARLIER_LOCATION_FAILED: Final = "EarlierLocationFailed"
 PACKAGE_REPLACED: Final = "PackageReplaced"
 FULL_STORE_STEP: Final = (
-    "delete data, or raise etcd.quota_backend_bytes; docs/limits.md says when to compact and to "
-    "disarm the alarm yourself"
+    "delete data, or raise etcd.quota_backend_bytes; docs/reference/limits.md says when to "
+    "compact and to disarm the alarm yourself"
 )
 ALARM_STEP: Final = (
     f"{FULL_STORE_STEP}. If `decube migrate` has raised it, use the new store instead"

@@ -1,4 +1,4 @@
-"""How DeCube handles each subcommand of etcdctl 3.7.1, with commands that show it: docs/etcdctl.md.
+"""How DeCube handles each subcommand of etcdctl 3.7.1, with commands that show it: `etcdctl.md`.
 
 `python -m tests.conformance.etcdctl.subcommands` writes the page. A test runs the commands on both
 servers and compares the results with the page, and its subcommands with etcdctl's own list.
@@ -16,7 +16,7 @@ from tests.conformance.etcdctl.typist import Lasting
 if TYPE_CHECKING:
     from tests.conformance.etcdctl.typist import Command
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "etcdctl.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs/reference/etcdctl.md"
 
 
 class Verdict(enum.StrEnum):
@@ -75,7 +75,7 @@ SUBCOMMANDS: dict[str, Subcommand] = {
     "member add": Subcommand(
         [["member", "add", "other", "--learner", "--peer-urls=http://127.0.0.1:1"]],
         WORKS,
-        "only learners, which never start; use [standbys](howto/replication.md)",
+        "only learners, which never start; use [standbys](../operate/replication.md)",
     ),
     "member promote": Subcommand([["member", "promote", "1"]], SAME, _ONE_MEMBER),
     "member remove": Subcommand([["member", "remove", "1"]], SAME, _ONE_MEMBER),
@@ -86,7 +86,7 @@ SUBCOMMANDS: dict[str, Subcommand] = {
     "snapshot save": Subcommand(
         [["snapshot", "save", "snapshot"]],
         WORKS,
-        "[starts a real etcd](howto/backup.md#move-a-store-to-etcd)",
+        "[starts a real etcd](../operate/backup.md#move-a-store-to-etcd)",
     ),
     **{
         f"downgrade {name}": Subcommand(

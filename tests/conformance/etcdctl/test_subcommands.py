@@ -1,4 +1,4 @@
-"""docs/etcdctl.md is correct and complete."""
+"""docs/reference/etcdctl.md is correct and complete."""
 
 from __future__ import annotations
 

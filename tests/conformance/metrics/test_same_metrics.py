@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from tests.conformance.etcdctl.typist import Command
     from tests.conformance.metrics.page import Family, Labels
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "metrics.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs/reference/metrics.md"
 
 EACH_RPC_ONCE: list[Command] = [
     *[["put", f"key{number}", "value"] for number in range(3)],

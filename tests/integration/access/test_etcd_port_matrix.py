@@ -115,7 +115,7 @@ class Case(NamedTuple):
 
 
 def must_be_denied(case: Case) -> bool:
-    """State the rules of docs/etcd-differences.md."""
+    """State the rules of docs/reference/etcd-differences.md."""
     backend, mode, principal, effect, prefix = case
     kind = PREFIXES[prefix] if prefix else "objects"
     is_on = SECRET_KEY in mode.secrets

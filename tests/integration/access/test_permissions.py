@@ -1,4 +1,4 @@
-"""docs/permissions.md is true: for users with each role, an executor and a service."""
+"""docs/reference/permissions.md is true: for users with each role, an executor and a service."""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 CLIENTS = 20_000
 IDLE_CONNECTIONS = 5_000
-# An idle connection costs about 19 KB (docs/limits.md); the bound leaves room for the allocator.
+# An idle connection costs about 19 KB (see the limits); the bound leaves room for the allocator.
 IDLE_CONNECTION_KIB_MAX = 32
 WATCHERS = 10_000
 STALLED = 100

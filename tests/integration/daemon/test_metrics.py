@@ -20,7 +20,7 @@ from decube.pb.decube import decube_pb2
 if TYPE_CHECKING:
     from tests.support.node import NodeProcess
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "metrics.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs/reference/metrics.md"
 NAMES = (
     "decube_http_requests_total",
     "decube_http_request_duration_seconds_bucket",

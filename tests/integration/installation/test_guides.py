@@ -91,7 +91,7 @@ def test_the_guide_on_installing(lab: Lab, download: Release, tmp_path: Path) ->
         join = f"join {address} --token {guide.placeholders['TOKEN']} --as"
         assert f"decube agent --server {address} " in hint_without_systemd(third, f"{join} node")
         assert "decube executor start " in hint_without_systemd(third, f"{join} executor")
-        assert "docs/howto/three-machines.md" in hint_without_systemd(third, f"{join} server")
+        assert "docs/operate/three-machines.md" in hint_without_systemd(third, f"{join} server")
         third.start(server)
         wait_for(third.machine, "decube health")
         third.start(executor)

@@ -36,7 +36,7 @@ def listed(teams: Teams, name: str) -> Json:
 
 
 def test_the_commands_of_the_guide(teams: Teams) -> None:
-    create, undo = read_blocks(GUIDES / "teams.md")
+    create, undo = read_blocks(GUIDES["teams.md"])
     for command, shown in create.commands():
         printed = teams.run(*shlex.split(command)[1:])
         of_shop = [line for line in printed.splitlines() if "/" not in line or "shop" in line]

@@ -9,7 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import wait_until
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "metrics.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs/reference/metrics.md"
 
 
 def scrape(server: Orchestrator) -> str:

@@ -43,7 +43,7 @@ def shop(teams: Teams) -> Member:
 
 
 def test_each_line_of_the_guide_has_a_test() -> None:
-    text = (GUIDES / "teams.md").read_text().partition("## What a team cannot do")[2]
+    text = GUIDES["teams.md"].read_text().partition("## What a team cannot do")[2]
     lines = set(re.findall(r"^\| (?!it can)(.*?) \|", text, re.MULTILINE))
     files = (Path(__file__), Path(__file__).parents[1] / "containers" / "test_teams.py")
     tests = "".join(file.read_text() for file in files)

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 ROOT = Path(__file__).resolve().parents[3]
-GUIDE = ROOT / "docs" / "howto" / "upgrade.md"
+GUIDE = ROOT / "docs/operate/upgrade.md"
 DATA = ROOT / "tests" / "compatibility" / "released" / "f73360d" / "data.tar.xz"
 
 POLL_INTERVAL_S = 0.05

@@ -15,7 +15,7 @@ from tests.support.node import DECUBE
 if TYPE_CHECKING:
     from tests.support.node import NodeProcess
 
-GUIDE = Path(__file__).resolve().parents[3] / "docs" / "howto" / "access.md"
+GUIDE = Path(__file__).resolve().parents[3] / "docs/operate/access.md"
 
 
 def blocks_of(section: str) -> list[str]:

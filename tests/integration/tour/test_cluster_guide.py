@@ -15,7 +15,7 @@ from tests.support.waiting import wait_until
 from tools.ports import free_port
 
 ROOT = Path(__file__).resolve().parents[3]
-GUIDE = ROOT / "docs" / "howto" / "cluster.md"
+GUIDE = ROOT / "docs/operate/cluster.md"
 
 
 def with_free_ports(text: str) -> str:

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from tests.support.node import NodeProcess
 
 ROOT = Path(__file__).resolve().parents[3]
-GUIDE = ROOT / "docs" / "howto" / "jobs.md"
+GUIDE = ROOT / "docs/start/jobs.md"
 COMMAND_SECONDS_MAX = 60
 
 
@@ -68,6 +68,6 @@ def test_the_jobs_of_the_guide_are_published_and_run(
 
 @pytest.mark.requires("curl")
 def test_a_job_is_published_and_run_with_curl(shell: Callable[[str], str]) -> None:
-    printed = shell(block(ROOT / "docs" / "api.md", "api jobs --json")).splitlines()
+    printed = shell(block(ROOT / "docs/reference/api.md", "api jobs --json")).splitlines()
     assert '"state":"SUCCEEDED"' in printed[-2]
     assert printed[-1] == "hello"

@@ -59,7 +59,7 @@ def test_the_tour_prints_the_shown_output() -> None:
 @pytest.mark.requires("curl")
 def test_the_commands_of_the_api_page_print_the_shown_output(node: NodeProcess) -> None:
     node.ensure_started()
-    examples = steps((ROOT / "docs/api.md").read_text())
+    examples = steps((ROOT / "docs/reference/api.md").read_text())
     assert len(examples) > 8, "the commands were not found"
     for command, expected in examples:
         script = command.replace("localhost:8080", node.rest_address)

@@ -60,7 +60,7 @@ def test_replication(tmp_path: Path) -> None:
 
 
 def test_migrate(tmp_path: Path) -> None:
-    with Guide("migrate.md", tmp_path) as guide:
+    with Guide("from-etcd.md", tmp_path) as guide:
         machines = [guide.add_machine("etcd 3.7", "etcdctl", "etcdutl") for _ in range(2)]
         old, new = (machine.terminal for machine in machines)
         old.run(ETCD.format("http://10.0.0.1"))

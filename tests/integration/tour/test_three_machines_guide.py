@@ -16,7 +16,7 @@ from tests.support.waiting import wait_until
 from tools.ports import free_port
 
 ROOT = Path(__file__).resolve().parents[3]
-GUIDE = ROOT / "docs" / "howto" / "three-machines.md"
+GUIDE = ROOT / "docs/operate/three-machines.md"
 
 
 def with_free_ports(text: str) -> str:

@@ -32,7 +32,7 @@ class Shell(Protocol):
 
 
 class Guide:
-    """A page of `docs/howto`, and machines with the addresses 10.0.0.1, 10.0.0.2 and so on.
+    """A guide of the manual, and machines with the addresses 10.0.0.1, 10.0.0.2 and so on.
 
     `hosts` are the names in `/etc/hosts`. `placeholders` has what a reader would fill in.
     """
@@ -42,7 +42,7 @@ class Guide:
         self._page = page
         self._directory = directory
         self._hosts = hosts or {}
-        self._blocks = read_blocks(GUIDES / page)
+        self._blocks = read_blocks(GUIDES[page])
         self._taken: set[int] = set()
         self._machine_count = 0
         self._cleanup = ExitStack()

@@ -1,4 +1,4 @@
-"""The shell blocks of `docs/howto` that no `Guide` runs, each with the reason.
+"""The shell blocks of the guides that no `Guide` runs, each with the reason.
 
 A block is named by its start; "" stands for the other blocks of the page. A reason that names a
 test is checked by `tests/tidy/test_guides.py`.

@@ -8,7 +8,12 @@ from textwrap import dedent
 from typing import Final, NamedTuple
 
 ROOT: Final = Path(__file__).resolve().parents[3]
-GUIDES: Final = ROOT / "docs" / "howto"
+GUIDES: Final = {
+    page.name: page
+    for part in ("start", "operate", "migrate")
+    for page in sorted((ROOT / "docs" / part).glob("*.md"))
+} | {"workflow-reference.md": ROOT / "docs/reference/workflow-reference.md"}
+"""The pages whose commands the tests run, by their names, which are unique in the manual."""
 _BLOCK: Final = re.compile(r"^( *)```(\w*)\n(.*?)^\1```$", re.MULTILINE | re.DOTALL)
 _HERE_DOCUMENT: Final = re.compile(r"<<-?'?(\w+)")
 _COMMENT: Final = re.compile(r"(^| +)# .*")

@@ -130,7 +130,7 @@ class Kubernetes:
 
     def _grant(self) -> None:
         """Give the executor the rights that the manual names."""
-        page = (Path(__file__).parents[3] / "docs/howto/executors.md").read_text()
+        page = (Path(__file__).parents[3] / "docs/operate/executors.md").read_text()
         blocks = re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)
         role = next(found for found in map(yaml.safe_load, blocks) if found.get("kind") == "Role")
         name, group = role["metadata"]["name"], "rbac.authorization.k8s.io"

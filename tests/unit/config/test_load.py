@@ -355,7 +355,7 @@ def test_the_generated_default_file_equals_the_defaults(write: Callable[[str], P
 
 
 def test_the_reference_page_is_current() -> None:
-    page = ROOT / "docs" / "configuration.md"
+    page = ROOT / "docs/reference/configuration.md"
     assert page.read_text() == describe.render_reference_page(), "run `python tools/gendocs.py`"
 
 

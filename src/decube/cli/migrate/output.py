@@ -99,7 +99,8 @@ def _warn_about_long_revision_gap(below: int) -> None:
         report(
             f"warning: the revision of the target {describe_revision_gap(below)}",
             "to avoid that, start the target at the source's revision, or add --without-revision "
-            "and restart all clients after the switch: see docs/howto/migrate.md#a-high-revision",
+            "and restart all clients after the switch: "
+            "see docs/migrate/from-etcd.md#a-high-revision",
         )
 
 

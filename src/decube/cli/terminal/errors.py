@@ -1,6 +1,6 @@
 """Reports errors: a message and a hint on stderr, and an exit code.
 
-`kit.errors` maps error types to exit codes, and docs/exit-codes.md lists them.
+`kit.errors` maps error types to exit codes, and docs/reference/exit-codes.md lists them.
 """
 
 from __future__ import annotations

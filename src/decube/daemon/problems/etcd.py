@@ -34,7 +34,8 @@ _REJECTED: Final = (
     "check store.username and store.password, and the user's roles with `etcdctl user get`",
 )
 _EMPTIED_STEP: Final = (
-    "restore a backup from before that time: see docs/howto/backup.md#etcd-was-emptied-or-restored;"
+    "restore a backup from before that time: "
+    "see docs/operate/backup.md#etcd-was-emptied-or-restored;"
     " if it was intended, restart this server"
 )
 _RESTORED_STEP: Final = (

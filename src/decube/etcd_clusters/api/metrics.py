@@ -1,7 +1,7 @@
 """The metrics of a manager, in Prometheus' text format.
 
 The format is written by hand, because `prometheus_client` would cost the manager 2.5 MB of memory.
-docs/metrics.md describes each metric.
+docs/reference/metrics.md describes each metric.
 """
 
 from __future__ import annotations

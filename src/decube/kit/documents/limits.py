@@ -1,4 +1,4 @@
-"""The limits of JSON, YAML and protobuf documents, which `docs/limits.md` states."""
+"""The limits of JSON, YAML and protobuf documents, which `docs/reference/limits.md` states."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 # Every key may also be given in the environment: node.data_dir is DECUBE_NODE_DATA_DIR, a list goes
 # by commas. `decube config show --config FILE` tells each value and where it came from;
-# docs/configuration.md explains all keys.
+# docs/reference/configuration.md explains all keys.
 node:
   id: "node-1"
   data_dir: "/var/lib/decube"

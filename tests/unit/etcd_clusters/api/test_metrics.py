@@ -8,7 +8,7 @@ from pathlib import Path
 from prometheus_client.parser import text_string_to_metric_families
 from tests.support.etcd_clusters.metrics import cluster_page
 
-PAGE = Path(__file__).resolve().parents[4] / "docs" / "metrics.md"
+PAGE = Path(__file__).resolve().parents[4] / "docs/reference/metrics.md"
 
 
 def test_prometheus_reads_the_page() -> None:

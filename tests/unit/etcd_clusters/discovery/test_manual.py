@@ -9,7 +9,7 @@ import yaml
 from decube.etcd_clusters.discovery.discovery import open_discovery
 from decube.etcd_clusters.discovery.settings import TYPES, DiscoverySettings, validate_settings
 
-PAGE = Path(__file__).parents[4] / "docs" / "howto" / "cluster-discovery.md"
+PAGE = Path(__file__).parents[4] / "docs/operate/cluster-discovery.md"
 
 
 def test_the_examples_of_the_manual_are_valid_and_show_all_types() -> None:
