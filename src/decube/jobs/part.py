@@ -8,6 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from decube.access.permissions import Permission
+from decube.jobs.api.authorization import JobAuthorization
 from decube.jobs.api.local_access import LocalAccess
 from decube.jobs.api.rest.authentication import authenticated
 from decube.jobs.api.rest.executors import ExecutorLabelRoutes, ExecutorRoutes
@@ -124,7 +125,8 @@ class JobsPart(Part):
         dispatcher = Dispatcher(storage, sessions, environments.for_batch, clock, settings.node.id)
         dispatcher.reconciler.limits_of = runs.limits_of
         dispatcher.labels.is_enforced = lambda: needs.guard.is_on
-        runs.authorize_read = access.authorize_read
+        authorization = JobAuthorization(needs.guard, storage, dispatcher.runs, catalog)
+        runs.authorize_read = authorization.authorize_read
 
         lookup = StoredRunLookup(storage, dispatcher.runs)
         logs, self._locations = open_logs(settings, needs.data_directory, lookup, needs.peers)
@@ -147,6 +149,7 @@ class JobsPart(Part):
 
         self.services = JobServices(
             access=access,
+            authorization=authorization,
             jobs=jobs,
             secrets=secrets,
             runs=runs,
@@ -175,7 +178,6 @@ class JobsPart(Part):
         self._deliveries = DeliveryRetention(store, stored_triggers, self._is_leader, clock)
         self._metrics = AutomationMetrics(store, unreadable, self._receiver, self._sender)
         self._register_metrics(needs.metrics)
-        storage.on_change = self._observe_change
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:
         """Return the REST routes of jobs, secrets, logs, runs, executors and schedules."""
@@ -186,7 +188,7 @@ class JobsPart(Part):
                 services.jobs, services.schedules, services.triggers, services.dispatcher.unblock
             ),
             SecretRoutes(services),
-            LogRoutes(services.logs, streams, self.cors),
+            LogRoutes(services, streams, self.cors),
             FileRoutes(services.artifacts),
             RunRoutes(services, streams),
             StepRoutes(services),
@@ -194,6 +196,7 @@ class JobsPart(Part):
             ExecutorLabelRoutes(self._needs.store),
             ScheduleRoutes(services.schedules),
             TriggerRoutes(services.triggers),
+            authorization=services.authorization,
         )
         return RestRoutes(
             *endpoints,
@@ -262,6 +265,7 @@ class JobsPart(Part):
         registry.register(QueueMetrics(self.services.dispatcher, approvals, self._clock))
         registry.register(self._metrics)
         self._transitions = TransitionMetrics(registry, self._clock)
+        self._storage.on_change = self._observe_change
 
     def _observe_change(self, old: Run, new: Run) -> None:
         """Count and audit a change of a run that this server has committed."""

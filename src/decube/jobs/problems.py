@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from decube.jobs.notifications.failures import DeliveryFailure, list_failures
-from decube.jobs.runs.dispatch.matching import required_labels
+from decube.jobs.runs.dispatch.matching import labels_required_by
 from decube.jobs.runs.history import RunQuery
 from decube.jobs.runs.states import awaits_decision
 from decube.jobs.schedules.types import next_times
@@ -156,12 +156,12 @@ def find_missed_schedules(schedules: Iterable[Schedule], now: datetime) -> Itera
 
 
 def find_orphaned_schedules(
-    schedules: Iterable[Schedule], may_create_runs: Callable[[User], bool], now: datetime
+    schedules: Iterable[Schedule], may_create_runs: Callable[[User, str], bool], now: datetime
 ) -> Iterator[Problem]:
     """Yield a warning for each active schedule whose owner may not create runs."""
     for schedule in schedules:
         name, spec = schedule.metadata.name, schedule.spec
-        if not may_create_runs(spec.owner) and next_times(schedule, now, 1):
+        if not may_create_runs(spec.owner, spec.job) and next_times(schedule, now, 1):
             yield Problem(
                 kind="Schedule",
                 resource="schedules",
@@ -212,7 +212,7 @@ def find_waiting_run(
         created = run.metadata.creation_timestamp
         if status.is_blocked:
             return warning(reason="Blocked", message=status.reason, since=created)
-        required = required_labels(spec.task.requires, spec.executor, spec.features)
+        required = labels_required_by(spec)
         cause = no_executor_reason(required)
         is_stuck = cause and now - datetime.fromisoformat(created) > _PENDING_GRACE
         return warning(reason="NoExecutor", message=cause, since=created) if is_stuck else None

@@ -248,6 +248,7 @@ class JobSpec(Task, frozen=True, omit_defaults=True):
     """The specification of a job: its task, parameters, permissions and concurrency limits.
 
     Members of `authorized_groups` may run it; if that is empty, everybody who may create runs.
+    With `restrict_logs`, only they may read its logs.
     `max_running` limits how many of its runs are active at once; the others wait. 0 means no limit.
     `max_running_by_label` limits the runs of all jobs that share the value of a label: with
     `{"database": 1}` and the label `database=orders`, one run at a time works on `orders`. The job
@@ -268,6 +269,12 @@ class JobSpec(Task, frozen=True, omit_defaults=True):
     max_running: int = 0
     max_running_by_label: dict[str, int] = {}
     steps: tuple[Step, ...] = ()
+    restrict_logs: bool = False
+
+    @property
+    def log_groups(self) -> tuple[str, ...]:
+        """The groups that alone may read its logs; empty if they are not restricted."""
+        return self.authorized_groups if self.restrict_logs else ()
 
 
 class StepJob(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -278,6 +285,6 @@ class StepJob(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Job(Resource, frozen=True, rename="camel", omit_defaults=True):
-    """A published job, stored at `/decube/jobs/NAME`."""
+    """A published job, stored at `/decube/jobs/NAME`. The name is qualified; see `namespaces`."""
 
     spec: JobSpec = JobSpec()

@@ -41,7 +41,7 @@ class Codec(Generic[T]):
     def encode(self, obj: T) -> bytes:
         """Encode an object, without the metadata that comes from its key's revisions and lease."""
         metadata = msgspec.structs.replace(
-            obj.metadata,
+            self._kind.with_namespace(obj).metadata,
             resource_version=NOT_STORED,
             create_version=NOT_STORED,
             store_lease=NO_STORE_LEASE,
@@ -66,6 +66,8 @@ class Codec(Generic[T]):
         except msgspec.DecodeError as error:
             raise self._corrupt_value_error(row, str(error)) from error
         namespace, name = self._kind.identity(row.key)
+        if self._kind.namespace_of is not None:
+            namespace = self._kind.namespace_of(obj)
         if obj.metadata.name != name or obj.metadata.namespace != namespace:
             raise self._corrupt_value_error(
                 row, f"it names itself {obj.metadata.namespace}/{obj.metadata.name}"

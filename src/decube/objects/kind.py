@@ -11,6 +11,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
 
+from msgspec.structs import replace
+
 from decube.kit.errors import Invalid
 from decube.kit.text import escape_bytes
 from decube.model.names import Name, Namespace, validate_name, validate_namespace
@@ -48,6 +50,10 @@ class Kind(Generic[T]):
     a rule of the kind. `fields` are those by which a list may be filtered. With `api`, stored
     objects contain `apiVersion` and `kind`. `root` is the start of all keys, and follows from the
     rest unless it is given. `validate_name` returns a valid name or raises `Invalid`.
+
+    Objects of a cluster-wide kind with `namespace_of` can still belong to a namespace, which that
+    derives from their content. It is stored in their metadata, so that earlier releases, which
+    expect none there, take such an object for unreadable instead of for a global one.
     """
 
     resource: str
@@ -59,6 +65,7 @@ class Kind(Generic[T]):
     is_namespaced: bool = True
     root: str = ""
     check_name: Callable[[str], Name] = validate_name
+    namespace_of: Callable[[T], Namespace] | None = None
 
     def __post_init__(self) -> None:
         """Derive `root`."""
@@ -90,6 +97,12 @@ class Kind(Generic[T]):
     def scope(self, namespace: Namespace | None = None) -> KeyRange:
         """Return the key range of a namespace, or of the whole kind."""
         return KeyRange.prefix(self.prefix(namespace))
+
+    def with_namespace(self, item: T) -> T:
+        """Return an object with the namespace that `namespace_of` derives for it."""
+        if not self.namespace_of or (own := self.namespace_of(item)) == item.metadata.namespace:
+            return item
+        return replace(item, metadata=replace(item.metadata, namespace=own))
 
     def has(self, item: T, fields: Mapping[str, str]) -> bool:
         """Return whether an object matches a field selector."""

@@ -300,6 +300,7 @@ class Objects(Generic[T]):
     def _new_object(self, draft: T) -> T:
         """Validate a draft, and set the server-managed metadata."""
         self._kind.check(draft)
+        draft = self._kind.with_namespace(draft)
         now = self._current_timestamp()
         metadata = msgspec.structs.replace(
             draft.metadata,

@@ -16,13 +16,14 @@ if TYPE_CHECKING:
     import asyncio
     from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
 
-    from decube.access.permissions import Permission
+    from decube.access.permissions import Attributes, Permission
     from decube.serving.problem_source import AnyProblemSource
     from decube.serving.rest.routing import RestRoutes, RestStreams
 
     Call = Callable[[Any], Awaitable[Any]]
     CallWithCaller = Callable[[Any, "Caller"], Awaitable[Any]]
     Stream = Callable[[Any, "Caller"], AsyncIterator[Any]]
+    Locate = Callable[[Any, User, Attributes], Awaitable[Attributes]]
     FindToken = Callable[[str, str], Awaitable[str]]
 
 
@@ -60,6 +61,8 @@ class GrpcCall:
     `token` is the request field with the token of clients that send no metadata. With `find_token`,
     that field only names the client, and `find_token` returns the token for this name and IP
     address.
+
+    `locate` gets the request, its user and the declared attributes, and returns those to authorize.
     """
 
     run: Call | CallWithCaller | Stream
@@ -69,6 +72,7 @@ class GrpcCall:
     gets_caller: bool = False
     token: str = ""
     find_token: FindToken | None = None
+    locate: Locate | None = None
 
 
 @dataclass(frozen=True, slots=True)

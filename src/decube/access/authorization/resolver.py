@@ -29,7 +29,10 @@ if TYPE_CHECKING:
 
 _CACHE_ENTRIES_MAX: Final = 4096
 _HINT_BINDINGS_MAX: Final = 10
-_NAMESPACED: Final = ("pods", *(kind.resource for kind in RBAC_KINDS if kind.is_namespaced))
+_NAMESPACED: Final = (
+    *("pods", "jobs", "jobs/secrets", "schedules", "triggers"),
+    *(kind.resource for kind in RBAC_KINDS if kind.is_namespaced),
+)
 WORK: Final = Permission("update", "executors/work")
 _BASIC_USER: Final = "system:basic-user"
 _ROLES_WEAKEST_FIRST: Final = ("view", "edit", "admin", "cluster-admin")
@@ -164,7 +167,9 @@ def denial(resolver: RuleResolver, user: User, action: Attributes) -> Denied:
     command = shlex.join(["decube", "access", "grant", role, "--user", user.name, *where])
     hint = f"an administrator can grant it with `{command}`"
     if not action.path and (namespaces := resolver.namespaces_that_allow(user, action)):
-        is_namespaced = action.permission.resource in _NAMESPACED
+        resource = action.permission.resource
+        # The id of a run determines its namespace.
+        is_namespaced = resource in _NAMESPACED or (resource == "runs" and not action.name)
         choice = f": use `--namespace {namespaces[0]}`, or" if is_namespaced else ", but"
         hint = (
             f"{display_name(user)} has such a role only in {', '.join(namespaces)}{choice} {hint}"

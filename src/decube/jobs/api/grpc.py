@@ -13,11 +13,13 @@ import msgspec
 from google.protobuf import json_format
 
 from decube.access.permissions import Permission, Verb
+from decube.jobs.api.grpc_namespaces import RpcLocators, listed_namespace
 from decube.jobs.api.rest.executors import executor_view_of
-from decube.jobs.api.rest.runs import WAIT_S_MAX, RunCreation, run_view_of
+from decube.jobs.api.rest.runs import WAIT_S_MAX, RunCreation, run_view_of, scoped
 from decube.jobs.api.rest.schedules import NEXT_TIMES, format_times, schedule_view_of
 from decube.jobs.api.rest.steps import run_steps_of
 from decube.jobs.api.rest.triggers import trigger_response, trigger_view_of
+from decube.jobs.namespaces import namespace_of
 from decube.jobs.runs.history import RunQuery
 from decube.jobs.schedules.service import ScheduleChange
 from decube.jobs.triggers.service import SecretRotation, TriggerChange, TriggerCreation
@@ -27,6 +29,7 @@ from decube.kit.errors import Invalid
 from decube.kit.offload import offload
 from decube.kit.tasks import wait_for_any
 from decube.model.names import quoted
+from decube.model.selector import parse_selector
 from decube.pb.decube import jobs_pb2 as pb
 from decube.serving.part import GrpcCall
 
@@ -39,7 +42,7 @@ if TYPE_CHECKING:
     from decube.jobs.runs.types import Run
     from decube.jobs.schedules.types import Schedule
     from decube.jobs.triggers.types import Trigger
-    from decube.serving.part import Caller, CallWithCaller, Stream
+    from decube.serving.part import Caller, CallWithCaller, Locate, Stream
 
 _SERVICE: Final = "proto.DeCubeJobService"
 _COUNT_MAX: Final = 1 << 53
@@ -52,38 +55,52 @@ _BYTES_PER_UNIT = 100
 
 def job_service_calls(services: JobServices) -> dict[str, GrpcCall]:
     """Return the RPCs of `DeCubeJobService` by method name, each with its permission."""
+    locators = RpcLocators(services.authorization)
 
-    def call(run: CallWithCaller | Stream, verb: Verb, resource: str, name: str = "") -> GrpcCall:
-        return GrpcCall(run=run, permission=Permission(verb, resource), name=name, gets_caller=True)
+    def call(
+        run: CallWithCaller | Stream,
+        verb: Verb,
+        resource: str,
+        name: str = "",
+        *,
+        at: Locate | None = None,
+    ) -> GrpcCall:
+        if name:
+            at = locators.by_run if name == "id" else locators.by_name(name)
+        permission = Permission(verb, resource)
+        return GrpcCall(run=run, permission=permission, name=name, gets_caller=True, locate=at)
 
+    in_namespace, by_name = locators.by_namespace, locators.by_name
     runs, schedules = RunRpcHandlers(services), ScheduleRpcHandlers(services)
     files = FileRpcHandlers(services)
     triggers = TriggerRpcHandlers(services)
     calls = {
-        "CreateRun": call(runs.create_run, "create", "runs"),
+        "CreateRun": call(runs.create_run, "create", "runs", at=locators.by_job),
         "GetRun": call(runs.get_run, "get", "runs", "id"),
-        "ListRuns": call(runs.list_runs, "list", "runs"),
+        "ListRuns": call(runs.list_runs, "list", "runs", at=locators.by_filters),
         "CancelRun": call(runs.cancel_run, "update", "runs", "id"),
-        "RetryRun": call(runs.retry_run, "create", "runs"),
+        "RetryRun": call(runs.retry_run, "create", "runs", at=locators.by_run),
         "ListRunSteps": call(runs.list_run_steps, "get", "runs", "id"),
         "ApproveStep": call(runs.approve_step, "create", "runs/approve", "id"),
         "RejectStep": call(runs.reject_step, "create", "runs/reject", "id"),
         "ReadLog": call(runs.read_log, "get", "runs/log", "id"),
-        "UploadFile": call(files.upload_file, "create", "runs/files"),
+        "UploadFile": call(files.upload_file, "create", "runs/files", at=in_namespace),
         "ListFiles": call(files.list_files, "get", "runs/files", "id"),
         "ReadFile": call(files.read_file, "get", "runs/files", "id"),
         "ListExecutors": call(runs.list_executors, "list", "executors"),
-        "CreateSchedule": call(schedules.create_schedule, "create", "schedules"),
+        "CreateSchedule": call(
+            schedules.create_schedule, "create", "schedules", at=by_name("schedule.name")
+        ),
         "GetSchedule": call(schedules.get_schedule, "get", "schedules", "name"),
-        "ListSchedules": call(schedules.list_schedules, "list", "schedules"),
+        "ListSchedules": call(schedules.list_schedules, "list", "schedules", at=in_namespace),
         "UpdateSchedule": call(schedules.update_schedule, "update", "schedules", "schedule.name"),
         "DeleteSchedule": call(schedules.delete_schedule, "delete", "schedules", "name"),
         "PauseSchedule": call(schedules.pause_schedule, "update", "schedules", "name"),
         "ResumeSchedule": call(schedules.resume_schedule, "update", "schedules", "name"),
-        "TriggerSchedule": call(schedules.trigger_schedule, "create", "runs"),
-        "CreateTrigger": call(triggers.create_trigger, "create", "triggers"),
+        "TriggerSchedule": call(schedules.trigger_schedule, "create", "runs", at=by_name("name")),
+        "CreateTrigger": call(triggers.create_trigger, "create", "triggers", at=by_name("name")),
         "GetTrigger": call(triggers.get_trigger, "get", "triggers", "name"),
-        "ListTriggers": call(triggers.list_triggers, "list", "triggers"),
+        "ListTriggers": call(triggers.list_triggers, "list", "triggers", at=in_namespace),
         "UpdateTrigger": call(triggers.update_trigger, "update", "triggers", "trigger.name"),
         "RotateTriggerSecret": call(triggers.rotate_secret, "update", "triggers", "name"),
         "PauseTrigger": call(triggers.pause_trigger, "update", "triggers", "name"),
@@ -105,7 +122,8 @@ class RunRpcHandlers:
         """Queue a run."""
         user = self._user_of(caller)
         creation = await _decode_request(request, RunCreation)
-        return self._to_response(await self._runs.queue(user, creation.request()))
+        run = await self._runs.queue(user, creation.request(namespace_of(creation.job)))
+        return self._to_response(run)
 
     async def get_run(self, request: pb.GetRunRequest, caller: Caller) -> pb.RunResponse:
         """Read a run, after up to `wait_seconds` until it has finished or the server stops."""
@@ -124,6 +142,8 @@ class RunRpcHandlers:
         self._user_of(caller)
         _validate_count("limit", request.limit)
         query = RunQuery(
+            namespace=listed_namespace(request),
+            selector=parse_selector(request.label_selector),
             job=request.job,
             user=request.user,
             state=request.state.upper(),
@@ -132,7 +152,7 @@ class RunRpcHandlers:
             limit=request.limit,
             before=request.continuation_token,
         )
-        page = await self._services.history.list(query)
+        page = await self._services.history.list(scoped(query))
         return pb.ListRunsResponse(
             runs=[self._to_protobuf(run) for run in page.runs],
             next_continuation_token=page.before,
@@ -184,7 +204,7 @@ class RunRpcHandlers:
         self, request: pb.ReadLogRequest, caller: Caller
     ) -> AsyncIterator[pb.LogPiece]:
         """Stream the log of a run, and follow it if requested."""
-        self._user_of(caller)
+        await self._services.authorization.authorize_log(self._user_of(caller), request.id)
         for field in ("attempt", "offset", "tail"):
             _validate_count(field, getattr(request, field))
         reader = self._services.logs.reader
@@ -295,7 +315,9 @@ class ScheduleRpcHandlers:
         self._user_of(caller)
         if request.limit < 0:
             raise Invalid("limit must not be negative", field="limit")
-        page = await self._schedules.list(request.limit, request.continuation_token)
+        page = await self._schedules.list(
+            request.limit, request.continuation_token, namespace=request.namespace
+        )
         response = pb.ListSchedulesResponse(
             next_continuation_token=page.continue_token, unreadable=page.unreadable
         )
@@ -378,7 +400,9 @@ class TriggerRpcHandlers:
         """Read a page of triggers."""
         self._user_of(caller)
         _validate_count("limit", request.limit)
-        page = await self._triggers.list(request.limit, request.continuation_token)
+        page = await self._triggers.list(
+            request.limit, request.continuation_token, namespace=request.namespace
+        )
         return pb.ListTriggersResponse(
             triggers=[_to_proto(trigger_view_of(trigger), pb.Trigger) for trigger in page.items],
             next_continuation_token=page.continue_token,

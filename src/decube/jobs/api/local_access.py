@@ -14,6 +14,7 @@ from decube.access.permissions import Attributes, Permission
 from decube.access.users import OWNER, User
 from decube.client.local_token import ensure_token
 from decube.config.listeners import configured_addresses
+from decube.jobs.namespaces import namespace_of, short_name
 from decube.kit.errors import Denied, Unauthenticated
 from decube.model.reserved_keys import OwnerToken
 from decube.serving.rest.access import set_user, user_of
@@ -73,22 +74,18 @@ class LocalAccess:
         """Return whether a user that another route has identified would pass `user_of`."""
         return self._guard.is_on or (user == OWNER and not self._exposure)
 
-    def authorize_runs(self, user: User) -> None:
-        """Check that a user may create runs, for what acts on their behalf. Raises `Denied`."""
+    def authorize_runs(self, user: User, job: str) -> None:
+        """Check that a user may run a job, for what acts on their behalf. Raises `Denied`."""
         if self._guard.is_on:
-            self._guard.check(user, Attributes(Permission("create", "runs")))
+            action = Attributes(Permission("create", "runs"), namespace_of(job), short_name(job))
+            self._guard.check(user, action)
         else:
             self._deny_if_server_exposed()
 
-    def authorize_read(self, user: User, resource: str, run_id: str) -> None:
-        """Check that a user may read a run, or its subresource. Raises `Denied`."""
-        if self._guard.is_on:
-            self._guard.check(user, Attributes(Permission("get", resource), name=run_id))
-
-    def has_role_for_runs(self, user: User) -> bool:
-        """Return whether a user's roles allow creating runs, or access control is off."""
+    def has_role_for_runs(self, user: User, job: str) -> bool:
+        """Return whether a user's roles allow running a job, or access control is off."""
         try:
-            self.authorize_runs(user)
+            self.authorize_runs(user, job)
         except (Denied, Unauthenticated):
             return not self._guard.is_on
         return True

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
+    from decube.jobs.api.authorization import JobAuthorization
     from decube.jobs.api.local_access import LocalAccess
     from decube.jobs.artifacts.service import ArtifactService
     from decube.jobs.definitions.secrets import SecretService
@@ -28,6 +29,7 @@ class JobServices:
     """The services for jobs, runs, logs and schedules that the API handlers of a server use."""
 
     access: LocalAccess
+    authorization: JobAuthorization
     jobs: DefinitionService
     secrets: SecretService
     runs: RunService

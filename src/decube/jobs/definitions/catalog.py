@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 from decube.jobs.definitions.arguments import RunArguments, arguments_weight, resolve_arguments
 from decube.jobs.definitions.step_jobs import read_step_jobs, validate_passed_arguments
 from decube.jobs.definitions.validation import may_run
+from decube.jobs.namespaces import beside
 from decube.jobs.types import Job
 from decube.kit.errors import Corrupt, Denied, Invalid, NotFound
 from decube.kit.offload import LARGE, offload
@@ -87,7 +88,7 @@ class JobCatalog:
                 with suppress(NotFound, Invalid, Corrupt):
                     jobs[name] = await self.get(name)
                     remaining += (
-                        step.job
+                        beside(name, step.job)
                         for step in jobs[name].spec.steps
                         if step.job and not (is_certain and _is_conditional(step))
                     )
@@ -118,7 +119,8 @@ class JobCatalog:
         """
         jobs = await read_step_jobs(job.metadata.name, job.spec, self.get)
         for name, named in jobs.items():
-            _authorize(Job(ObjectMeta(name=Name(name)), named.spec), user)
+            metadata = ObjectMeta(name=Name(beside(job.metadata.name, name)))
+            _authorize(Job(metadata, named.spec), user)
         # Up to 1,000 steps validate each value, with patterns that may not be compiled yet.
         weight = LARGE * any(named.spec.env_vars.args for named in jobs.values())
         values = arguments.plain | arguments.secret

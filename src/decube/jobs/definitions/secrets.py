@@ -13,7 +13,8 @@ import msgspec
 
 from decube.jobs.definitions.arguments import VALUE_BYTES_MAX
 from decube.jobs.definitions.pem_line_breaks import EXACT_ANNOTATION, with_last_line_break
-from decube.jobs.definitions.validation import validate_job_name
+from decube.jobs.definitions.validation import validate_qualified_job_name
+from decube.jobs.namespaces import namespace_of_object
 from decube.keyring.keys import SecretMissing
 from decube.keyring.row import read_keyring_row
 from decube.kit.clock import Clock, SystemClock
@@ -70,7 +71,8 @@ JOB_SECRETS: Final = Kind(
     JobSecrets,
     _skip_validation,
     is_namespaced=False,
-    check_name=validate_job_name,
+    check_name=validate_qualified_job_name,
+    namespace_of=namespace_of_object,
 )
 
 

@@ -14,8 +14,9 @@ from decube.jobs.definitions.validation import (
     parameters_weight,
     validate_definition,
     validate_job,
-    validate_job_name,
+    validate_qualified_job_name,
 )
+from decube.jobs.namespaces import GLOBAL, list_query, namespace_of, namespace_of_object
 from decube.jobs.types import Job, JobSpec
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import AlreadyExists, Conflict, Corrupt, Invalid, NotFound
@@ -27,7 +28,6 @@ from decube.model.names import Name, Namespace
 from decube.model.selector import EVERYTHING, Selector
 from decube.objects.kind import Kind
 from decube.objects.objects import Companions, Objects
-from decube.objects.pagination import ListQuery, Page
 from decube.store.pages import READS_PER_TRANSACTION, read_ranges
 from decube.store.types import Delete, KeyRange, RangeRequest
 
@@ -35,10 +35,18 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable
 
     from decube.objects.codec import UnreadableRows
+    from decube.objects.pagination import Page
     from decube.store.protocol import Store
 
 JOBS: Final = Kind(
-    "jobs", "job", Job, validate_definition, is_namespaced=False, check_name=validate_job_name
+    "jobs",
+    "job",
+    Job,
+    validate_definition,
+    is_namespaced=False,
+    check_name=validate_qualified_job_name,
+    fields={"namespace": namespace_of_object},
+    namespace_of=namespace_of_object,
 )
 _NO_NAMESPACE: Final = Namespace("")
 _CLOCK: Final = SystemClock()
@@ -68,22 +76,27 @@ class DefinitionService:
         try:
             return await self._objects.get(_NO_NAMESPACE, name)
         except NotFound as error:
-            error.details = {"hint": "`decube jobs list` shows the published jobs"}
+            option = f" -n {namespace}" if (namespace := namespace_of(name)) else ""
+            error.details = {"hint": f"`decube jobs list{option}` shows the published jobs"}
             raise
 
     async def list(
-        self, selector: Selector = EVERYTHING, *, limit: int = 0, continue_token: str = ""
+        self,
+        selector: Selector = EVERYTHING,
+        *,
+        namespace: str = GLOBAL,
+        limit: int = 0,
+        continue_token: str = "",
     ) -> Page[Job]:
-        """Read a page of jobs. Raises `Invalid` and `Compacted`."""
-        return await self._objects.list(
-            ListQuery(namespace=None, selector=selector, limit=limit, continue_token=continue_token)
-        )
+        """Read a page of a namespace's jobs; `*` is all. Raises `Invalid` and `Compacted`."""
+        return await self._objects.list(list_query(namespace, selector, limit, continue_token))
 
     async def scan(self) -> AsyncIterator[Job]:
-        """Yield all jobs, reading one page at a time."""
+        """Yield all global jobs, reading one page at a time."""
         async for jobs in self._objects.pages():
             for job in jobs:
-                yield job
+                if not job.metadata.namespace:
+                    yield job
 
     async def possible_workflows(self, names: Iterable[str]) -> set[str]:
         """Return those of the named jobs that may have steps, without decoding any."""

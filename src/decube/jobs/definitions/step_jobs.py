@@ -17,6 +17,7 @@ from decube.jobs.definitions.artifacts import validate_runtime
 from decube.jobs.definitions.step_validation import errors_of_step, reject_fields
 from decube.jobs.definitions.steps import OVERRIDES, jobs_named_by, task_of_step, variable_of
 from decube.jobs.file_names import is_declared
+from decube.jobs.namespaces import beside, short_name
 from decube.jobs.types import JobSpec, StepJob
 from decube.kit.errors import Invalid, NotFound
 from decube.kit.offload import estimate_json_cost, offload
@@ -37,9 +38,12 @@ DEFINITION_BYTES_MAX: Final = 256 << 10
 
 
 async def read_step_jobs(name: str, spec: JobSpec, get: GetJob) -> dict[str, StepJob]:
-    """Return the jobs that a workflow names, also through other workflows. Raises `Invalid`."""
-    reader = _StepJobReader(get)
-    await reader.read((name,), spec)
+    """Return the jobs that a workflow names, also through other workflows. Raises `Invalid`.
+
+    They are in its namespace, and keep the short names that its steps have.
+    """
+    reader = _StepJobReader(lambda job: get(beside(name, job)))
+    await reader.read((short_name(name),), spec)
     jobs = dict(sorted(reader.jobs.items()))
     definition = msgspec.json.encode((spec, jobs))
     if (size := len(definition)) > DEFINITION_BYTES_MAX:

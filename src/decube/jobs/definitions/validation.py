@@ -20,6 +20,7 @@ from decube.jobs.definitions.artifacts import (
     validate_runtime,
 )
 from decube.jobs.definitions.webhook_urls import parse_webhook_url
+from decube.jobs.namespaces import validate_qualified
 from decube.jobs.types import PRIORITY_MAX, Job, JobSpec, Notification, Parameter
 from decube.kit.errors import Invalid
 from decube.model.labels import label_value_error as label_value_fault
@@ -81,7 +82,7 @@ def validate_job(job: Job) -> None:
 
 def validate_definition(job: Job) -> None:
     """Validate a job, except its parameters' patterns, choices and defaults. Raises `Invalid`."""
-    validate_job_name(job.metadata.name)
+    validate_qualified_job_name(job.metadata.name)
     validate_labels(job.metadata.labels)
     spec = job.spec
     _validate_descriptive_fields(spec)
@@ -114,6 +115,11 @@ def _validate_descriptive_fields(spec: JobSpec) -> None:
     for field in ("description", "author", "contributors", "organization"):
         if len(getattr(spec, field).encode(errors="surrogatepass")) > TEXT_BYTES_MAX:
             raise Invalid(f"{field} has more than {TEXT_BYTES_MAX} bytes", field=field)
+    if spec.restrict_logs and not spec.authorized_groups:
+        raise Invalid(
+            "restrict_logs needs authorized_groups, whose members may read the logs",
+            field="restrict_logs",
+        )
     if len(spec.authorized_groups) > GROUPS_MAX:
         raise Invalid(f"authorized_groups has more than {GROUPS_MAX}", field="authorized_groups")
     for group in spec.authorized_groups:
@@ -248,6 +254,11 @@ def validate_job_name(name: str) -> Name:
             field="name",
         )
     return Name(name)
+
+
+def validate_qualified_job_name(name: str) -> Name:
+    """Return `name` if it is a valid `NAME` or `NAMESPACE/NAME` of a job, or raise `Invalid`."""
+    return validate_qualified(validate_job_name, name)
 
 
 def validate_variable_name(name: str, field: str) -> None:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from prometheus_client.metrics_core import GaugeMetricFamily
 
 from decube.jobs.metrics.transitions import kind_of
-from decube.jobs.runs.dispatch.matching import required_labels
+from decube.jobs.runs.dispatch.matching import labels_required_by
 from decube.jobs.runs.dispatch.queue import run_id_of
 from decube.jobs.runs.ids import created_at, is_run_id
 from decube.kit.metrics import ScanningCollector
@@ -139,7 +139,7 @@ class _PendingReasons:
 
     def _of_dispatchable(self, run: Entry[RunSummary]) -> str:
         spec = run.view.spec
-        required = required_labels(spec.task.requires, spec.executor, spec.features)
+        required = labels_required_by(spec)
         if not spec.is_workflow and self._no_executor_reason(required):
             return "no_executor"
         limits = self._queue.limits.of(run).items()

@@ -1,7 +1,7 @@
 """Lists runs newest first, with filters and pagination, and deletes old finished runs.
 
-A list reads the fewest candidates that contain all matches: the entries of its job or state in the
-index, or only the unfinished runs. Other filters, and all while the index is incomplete, scan.
+A list reads the fewest candidates that contain all matches: the entries of its job, namespace or
+state in the index, or only the unfinished runs. Other filters scan, and so do all without an index.
 The few active runs beside a long queue are found in the cache of the dispatcher.
 """
 
@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, Protocol, get_args
 
 import msgspec
 
+from decube.jobs.namespaces import GLOBAL, namespace_of
 from decube.jobs.runs.ids import lowest_id_at, validate_run_id
 from decube.jobs.runs.index import (
     FINISHED_STATES,
@@ -28,7 +29,8 @@ from decube.jobs.runs.types import Run, State
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Invalid
 from decube.kit.tasks import cooperative_batches
-from decube.model.names import quoted
+from decube.model.names import ALL_NAMESPACES, quoted, validate_namespace
+from decube.model.selector import EVERYTHING, Selector
 from decube.model.timestamps import rfc3339_micro
 from decube.store.pages import last_page, read_ranges
 from decube.store.types import Delete, KeyRange, KeyValue, RangeRequest, RangeResult, Revision, Txn
@@ -52,8 +54,8 @@ _SCANNED_RUNS_MAX: Final = 10_000
 _KEY_PAGE_SIZE: Final = 2000
 _ROW_PAGE_SIZE: Final = 500
 _ENTRY_PAGE_SIZE: Final = 250
-_REMOVAL_PAGE_SIZE: Final = 25
-"""A run has up to five keys, and etcd allows 128 operations."""
+_REMOVAL_PAGE_SIZE: Final = 21
+"""A run has up to six keys, and etcd allows 128 operations."""
 _INDEX_TRUSTED_S: Final = 5.0
 """Verifying the index counts all runs, so the result is reused for this time."""
 _UNFINISHED_STATES: Final = ("PENDING", "ASSIGNED", "RUNNING", "LOST", IN_DOUBT)
@@ -73,9 +75,12 @@ class RangeReader(Protocol):
 class RunQuery(msgspec.Struct, frozen=True, kw_only=True):
     """Filters for a list of runs; empty fields match all. The page has only ids below `before`.
 
+    `namespace` is `GLOBAL`, a namespace, or `*` for all; `job` and `schedule` are qualified names.
     The runs of a workflow's own steps match only their `parent`, or the state `IN_DOUBT`.
     """
 
+    namespace: str = ALL_NAMESPACES
+    selector: Selector = EVERYTHING
     job: str = ""
     user: str = ""
     state: str = ""
@@ -87,13 +92,16 @@ class RunQuery(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def has_filter(self) -> bool:
         """Whether any filter is set."""
-        return bool(self.job or self.user or self.state or self.schedule or self.parent)
+        fields = self.job or self.user or self.state or self.schedule or self.parent
+        return bool(fields) or not self.selector.is_everything
 
     def matches(self, run: Run) -> bool:
         """Return whether a run passes all filters."""
         spec = run.spec
         return (
-            self.job in ("", spec.job)
+            self.namespace in (ALL_NAMESPACES, namespace_of(spec.job))
+            and self.selector.matches(run.metadata.labels)
+            and self.job in ("", spec.job)
             and self.user in ("", spec.user)
             and (
                 self.state in ("", run.status.state)
@@ -162,7 +170,10 @@ class RunHistory:
 
     async def _choose_candidates(self, query: RunQuery) -> tuple[bytes, ...]:
         """Return the key prefixes of the fewest runs or index entries that contain all matches."""
-        is_indexed = bool(query.job or query.state in FINISHED_STATES) and await self._has_index()
+        by_owner = index_prefix("job", query.job) if query.job else b""
+        if not by_owner and query.namespace not in (GLOBAL, ALL_NAMESPACES):
+            by_owner = index_prefix("namespace", validate_namespace(query.namespace))
+        is_indexed = bool(by_owner or query.state in FINISHED_STATES) and await self._has_index()
         by_state: tuple[bytes, ...] = ()
         if not query.state or query.state in _UNFINISHED_STATES:
             by_state += (RUNS.prefix(),)
@@ -170,17 +181,16 @@ class RunHistory:
             by_state += (index_prefix("state", query.state),)
         elif not query.state or query.state in FINISHED_STATES:
             by_state += (FINISHED_RUNS.prefix(),)
-        if not query.job or not is_indexed:
+        if not by_owner or not is_indexed:
             return by_state
-        by_job = index_prefix("job", query.job)
         if not query.state:
-            return (by_job,)
+            return (by_owner,)
         requests = [
             RangeRequest(range=KeyRange.prefix(prefix), count_only=True)
-            for prefix in (by_job, *by_state)
+            for prefix in (by_owner, *by_state)
         ]
-        of_job, *of_state = (read.count for read in await read_ranges(self._store, requests))
-        return (by_job,) if of_job < sum(of_state) else by_state
+        of_owner, *of_state = (read.count for read in await read_ranges(self._store, requests))
+        return (by_owner,) if of_owner < sum(of_state) else by_state
 
     async def _has_index(self) -> bool:
         now_s = self._clock.monotonic_s()

@@ -3,6 +3,7 @@
     /decube/run-index/job/JOB/ID            every run
     /decube/run-index/state/STATE/ID        finished runs
     /decube/run-index/revision/DIGEST/ID    runs that use a job revision
+    /decube/run-index/namespace/NAME/ID     runs of a namespace
 
 The transactions that create, finish and delete a run also write its entries. Older releases do not,
 so `indexer.py` verifies the index and repairs it.
@@ -14,12 +15,13 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Final, Literal
 from urllib.parse import quote
 
+from decube.jobs.namespaces import namespace_of
 from decube.objects.kind import ROOT
 
 if TYPE_CHECKING:
     from decube.jobs.runs.types import Run
 
-IndexName = Literal["job", "state", "revision"]
+IndexName = Literal["job", "state", "revision", "namespace"]
 INDEX_PREFIX: Final = f"{ROOT}run-index/".encode()
 FINISHED_STATES: Final = ("SUCCEEDED", "FAILED", "CANCELLED", "TIMED_OUT", "LOST")
 
@@ -40,6 +42,8 @@ def index_entries(run: Run, *, is_finished: bool) -> list[bytes]:
     """Return all entries of a stored run."""
     run_id = run.metadata.name.encode()
     entries = [index_prefix("job", run.spec.job) + run_id]
+    if namespace := namespace_of(run.spec.job):
+        entries.append(index_prefix("namespace", namespace) + run_id)
     if run.spec.revision:
         entries.append(index_prefix("revision", run.spec.revision) + run_id)
     if is_finished:

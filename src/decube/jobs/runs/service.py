@@ -12,6 +12,7 @@ import msgspec
 from decube.jobs.definitions.steps import in_execution_order
 from decube.jobs.definitions.validation import RECEIVERS_MAX
 from decube.jobs.definitions.webhook_urls import parse_webhook_url
+from decube.jobs.namespaces import namespace_of
 from decube.jobs.runs.dispatch.matching import required_features
 from decube.jobs.runs.ids import RunIdGenerator
 from decube.jobs.runs.states import awaits_decision, cancel, is_finished, supersede
@@ -54,6 +55,10 @@ async def _no_inputs(*_request: object) -> tuple[InputFile, ...]:
     return ()
 
 
+async def _allow_reads(*_request: object) -> None:
+    """Authorize every read."""
+
+
 class RunService:
     """Queues, reads, cancels and retries runs.
 
@@ -70,7 +75,7 @@ class RunService:
         self._clock = clock
         self.new_id = RunIdGenerator(clock).new
         self.inputs_of: InputsOf = _no_inputs
-        self.authorize_read: Callable[[User, str, str], None] = lambda _user, _resource, _id: None
+        self.authorize_read: Callable[[User, str, str], Awaitable[None]] = _allow_reads
 
     async def queue(
         self,
@@ -127,12 +132,12 @@ class RunService:
         try:
             run = await self.get(run_id)
         except NotFound:
-            self.authorize_read(user, "runs", run_id)
+            await self.authorize_read(user, "runs", run_id)
             raise
         if run.spec.user != user.name:
-            self.authorize_read(user, "runs", run_id)
+            await self.authorize_read(user, "runs", run_id)
             if run.spec.inputs or takes_results:
-                self.authorize_read(user, "runs/files", run_id)
+                await self.authorize_read(user, "runs/files", run_id)
         return run
 
     async def cancel(self, run_id: str, user: User, *, is_forced: bool = False) -> Run:
@@ -243,6 +248,7 @@ class RunService:
             retry_of=request.retry_of,
             inputs=inputs,
             features=required_features(job.spec, inputs),
+            log_groups=job.spec.log_groups,
         )
         if job.spec.steps:
             spec = msgspec.structs.replace(
@@ -255,6 +261,7 @@ class RunService:
             )
         metadata = ObjectMeta(
             name=self.new_id(),
+            namespace=namespace_of(request.job),
             creation_timestamp=rfc3339(self._clock.now()),
             labels=job.metadata.labels,
         )
@@ -353,7 +360,9 @@ def concurrency_limits(job: Job, request: RunRequest) -> dict[str, int]:
         limits[f"schedule/{request.schedule}"] = 1
     if spec.max_running:
         limits[f"job/{job.metadata.name}"] = spec.max_running
+    # One team must not be able to fill a limit of another.
+    scope = f" in {namespace}" if (namespace := namespace_of(job.metadata.name)) else ""
     for label, limit in spec.max_running_by_label.items():
         if label in job.metadata.labels:
-            limits[f"label/{label}={job.metadata.labels[label]}"] = limit
+            limits[f"label/{label}={job.metadata.labels[label]}{scope}"] = limit
     return limits

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.jobs.namespaces import namespace_of
 from decube.jobs.runs.ids import validate_run_id
 from decube.jobs.runs.index import index_entries, state_entry
 from decube.jobs.runs.outbox import approval_writes, loss_writes, outbox_writes
@@ -60,10 +61,20 @@ def _accept_any(run: Run) -> None:
     """Skip the validation of a run, because only the server's own state machine writes runs."""
 
 
-RUNS: Final = Kind("runs", "run", Run, _accept_any, is_namespaced=False, check_name=validate_run_id)
-FINISHED_RUNS: Final = Kind(
-    "finished-runs", "run", Run, _accept_any, is_namespaced=False, check_name=validate_run_id
-)
+def _kind_of_runs(resource: str) -> Kind[Run]:
+    return Kind(
+        resource,
+        "run",
+        Run,
+        _accept_any,
+        is_namespaced=False,
+        check_name=validate_run_id,
+        namespace_of=lambda run: namespace_of(run.spec.job),
+    )
+
+
+RUNS: Final = _kind_of_runs("runs")
+FINISHED_RUNS: Final = _kind_of_runs("finished-runs")
 _PREFIX: Final = RUNS.prefix()
 _FINISHED_PREFIX: Final = FINISHED_RUNS.prefix()
 

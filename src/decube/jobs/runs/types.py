@@ -118,6 +118,9 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     that applies to its maximum number of active runs. `is_recreated` marks a run that a rollback of
     the store had lost, and that was rebuilt from what its executor knew.
 
+    `job`, `schedule` and `trigger` are qualified names, and the run is in the namespace of `job`.
+    With `log_groups`, only their members may read its log.
+
     In the store, `revision` takes the place of a long command and of the steps; see `revisions`.
 
     Only an executor with all `features` gets the run, and only `executor` if that is set.
@@ -158,6 +161,7 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     held_limits: tuple[str, ...] = ()
     earlier_users: tuple[str, ...] = ()
     revision: str = ""
+    log_groups: tuple[str, ...] = ()
 
 
 class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -10,6 +10,7 @@ import structlog
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
+from decube.jobs.namespaces import GLOBAL, beside, list_query
 from decube.jobs.schedules.recurrence import cron_step_warnings, parse_date, parse_zone
 from decube.jobs.schedules.types import (
     SCHEDULES,
@@ -22,9 +23,7 @@ from decube.jobs.schedules.types import (
 from decube.kit.errors import DecubeError, Invalid
 from decube.kit.tasks import cooperative_batches
 from decube.model.metadata import ObjectMeta, ResourceVersion
-from decube.model.names import Name, validate_name
 from decube.model.timestamps import rfc3339
-from decube.objects.pagination import ListQuery
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Mapping, Sequence
@@ -34,6 +33,7 @@ if TYPE_CHECKING:
     from decube.jobs.schedules.runs import RunSubmitter
     from decube.jobs.types import Job, Notification
     from decube.kit.clock import Clock
+    from decube.model.names import Name
     from decube.objects.objects import Objects
     from decube.objects.pagination import Page
 
@@ -96,7 +96,7 @@ class ScheduleService:
         notify: tuple[Notification, ...] = (),
     ) -> Schedule:
         """Create a schedule. Raises `Invalid`, `AlreadyExists`, `NotFound` and `Denied`."""
-        metadata = ObjectMeta(name=validate_name(name), annotations=dict(annotations or {}))
+        metadata = ObjectMeta(name=SCHEDULES.check_name(name), annotations=dict(annotations or {}))
         draft = Schedule(metadata, ScheduleSpec(notify=notify))
         return await self._objects.create((await self._prepare_update(draft, change, user))(draft))
 
@@ -104,10 +104,13 @@ class ScheduleService:
         """Read a schedule. Raises `NotFound`."""
         return await self._objects.get("", name)
 
-    async def list(self, limit: int = 0, continue_token: str = "") -> Page[Schedule]:
-        """Read a page of schedules."""
-        query = ListQuery(namespace=None, limit=limit, continue_token=continue_token)
-        return await self._objects.list(query)
+    async def list(
+        self, limit: int = 0, continue_token: str = "", *, namespace: str = GLOBAL
+    ) -> Page[Schedule]:
+        """Read a page of the schedules of a namespace, or with `*` of all."""
+        return await self._objects.list(
+            list_query(namespace, limit=limit, continue_token=continue_token)
+        )
 
     async def scan(self) -> AsyncIterator[Schedule]:
         """Yield all schedules, reading one page at a time. Other tasks run in between."""
@@ -192,6 +195,8 @@ class ScheduleService:
 
         The caller has authorized `user` for the job that `schedule` has so far.
         """
+        if change.job is not UNSET:
+            change = replace(change, job=beside(schedule.metadata.name, change.job))
         spec = change.applied_to(schedule.spec)
         given, kept = change.arguments, spec.arguments
         SCHEDULES.check(Schedule(schedule.metadata, spec))

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from datetime import datetime, timedelta
+from functools import partial
 from itertools import islice, takewhile
 from typing import Final, Literal
 
 import msgspec
 
 from decube.access.users import User
+from decube.jobs.namespaces import namespace_of_object, validate_qualified
 from decube.jobs.schedules.recurrence import parse_cron, parse_zone
 from decube.jobs.types import Notification
 from decube.kit.errors import Invalid
@@ -100,7 +102,7 @@ class Schedule(Resource, frozen=True, rename="camel", omit_defaults=True):
 
 def validate_schedule(schedule: Schedule) -> None:
     """Validate a schedule's name, timing and catch-up window. Raises `Invalid`."""
-    validate_name(schedule.metadata.name)
+    validate_qualified(validate_name, schedule.metadata.name)
     spec = schedule.spec
     if not spec.job:
         raise Invalid("job is required", field="job")
@@ -124,7 +126,9 @@ SCHEDULES: Final = Kind(
     Schedule,
     validate_schedule,
     is_namespaced=False,
-    check_name=validate_name,
+    check_name=partial(validate_qualified, validate_name),
+    fields={"namespace": namespace_of_object},
+    namespace_of=namespace_of_object,
 )
 
 

@@ -151,7 +151,7 @@ class DeliveryReceiver:
         self, delivery: VerifiedDelivery, arguments: dict[str, str]
     ) -> DeliveryResult:
         trigger, run_id = delivery.trigger, self._runs.new_id()
-        self._triggers.authorize(trigger.spec.owner)
+        self._triggers.authorize(trigger.spec.owner, trigger.spec.job)
         request = RunRequest(
             job=trigger.spec.job,
             arguments=arguments,

@@ -54,7 +54,7 @@ class DeliveryRetention:
         cutoffs: dict[str, str] = {}
         deletions: list[Delete] = []
         async for row in read_all(self._store, KeyRange.prefix(DELIVERIES_PREFIX)):
-            name = key_suffix(row.key, DELIVERIES_PREFIX).partition("/")[0]
+            name = key_suffix(row.key, DELIVERIES_PREFIX).rpartition("/")[0]
             if name not in cutoffs:
                 cutoffs[name] = await self._cutoff(name, now)
             if "" < decode_record(row.value).received_at < cutoffs[name]:

@@ -17,6 +17,7 @@ import msgspec
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
+from decube.jobs.namespaces import GLOBAL, beside, list_query
 from decube.jobs.triggers.types import (
     TRIGGERS,
     PayloadCondition,
@@ -28,10 +29,9 @@ from decube.jobs.triggers.types import (
 from decube.jobs.webhook_signatures import SECRET_PREFIX, decode_secret
 from decube.kit.errors import Conflict, Corrupt, DecubeError, Denied, Invalid, NotFound
 from decube.model.metadata import ObjectMeta
-from decube.model.names import quoted, validate_name
+from decube.model.names import quoted
 from decube.model.timestamps import rfc3339
 from decube.objects.objects import Companions
-from decube.objects.pagination import ListQuery
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
@@ -106,14 +106,14 @@ class TriggerWithSecret(NamedTuple):
 
 
 class TriggerService:
-    """Manages triggers on behalf of users. `authorize` raises unless a user may create runs."""
+    """Manages triggers on behalf of users. `authorize` raises unless a user may run a job."""
 
     def __init__(  # noqa: PLR0913 - its dependencies
         self,
         store: Store,
         triggers: Objects[Trigger],
         catalog: JobCatalog,
-        authorize: Callable[[User], None],
+        authorize: Callable[[User, str], None],
         *,
         clock: Clock,
         ids: Ids,
@@ -127,8 +127,9 @@ class TriggerService:
 
     async def create(self, creation: TriggerCreation, user: User) -> TriggerWithSecret:
         """Create a trigger. Raises `Invalid`, `AlreadyExists`, `NotFound` and `Denied`."""
-        metadata = ObjectMeta(name=validate_name(creation.name))
+        metadata = ObjectMeta(name=TRIGGERS.check_name(creation.name))
         spec = creation.applied_to(TriggerSpec(scheme=creation.scheme), user)
+        spec = replace(spec, job=beside(metadata.name, spec.job))
         await self._admit(Trigger(metadata, spec))
         secret = creation.secret or self._generate_secret()
         spec = await self._with_secrets(spec, {_CURRENT: secret})
@@ -139,15 +140,19 @@ class TriggerService:
         """Read a trigger. Raises `NotFound`."""
         return await self._objects.get("", name)
 
-    async def list(self, limit: int = 0, continue_token: str = "") -> Page[Trigger]:
-        """Read a page of triggers."""
-        query = ListQuery(namespace=None, limit=limit, continue_token=continue_token)
-        return await self._objects.list(query)
+    async def list(
+        self, limit: int = 0, continue_token: str = "", *, namespace: str = GLOBAL
+    ) -> Page[Trigger]:
+        """Read a page of the triggers of a namespace, or with `*` of all."""
+        return await self._objects.list(
+            list_query(namespace, limit=limit, continue_token=continue_token)
+        )
 
     async def update(self, name: str, change: TriggerChange, user: User) -> Trigger:
         """Update a trigger. Raises like `create`, and `Conflict`."""
         old = await self.get(name)
-        new = replace(old, spec=change.applied_to(old.spec, user))
+        spec = change.applied_to(old.spec, user)
+        new = replace(old, spec=replace(spec, job=beside(name, spec.job)))
         if new.spec.job != old.spec.job:
             await self._catalog.authorize(old.spec.job, user)
         await self._admit(new)
@@ -227,7 +232,7 @@ class TriggerService:
     async def _admit(self, trigger: Trigger) -> None:
         """Authorize the owner, and validate all that is known before a delivery."""
         TRIGGERS.check(trigger)
-        self.authorize(trigger.spec.owner)
+        self.authorize(trigger.spec.owner, trigger.spec.job)
         await self._admit_to_job(trigger.spec, self._catalog)
 
     @staticmethod

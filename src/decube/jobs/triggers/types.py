@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final, Literal
 
 import msgspec
 
 from decube.access.users import User
+from decube.jobs.namespaces import namespace_of_object, validate_qualified
 from decube.jobs.triggers.payloads import parse_path
 from decube.kit.errors import Invalid
 from decube.model.metadata import Resource
@@ -98,7 +100,7 @@ class DeliveryRecord(msgspec.Struct, frozen=True, omit_defaults=True):
 
 def validate_trigger(trigger: Trigger) -> None:
     """Validate what does not depend on a trigger's job. Raises `Invalid`."""
-    validate_name(trigger.metadata.name)
+    validate_qualified(validate_name, trigger.metadata.name)
     spec = trigger.spec
     if not spec.job:
         raise Invalid("job is required", field="job")
@@ -125,7 +127,16 @@ def _validate_length(field: str, length: int, length_max: int) -> None:
         )
 
 
-TRIGGERS: Final = Kind("triggers", "trigger", Trigger, validate_trigger, is_namespaced=False)
+TRIGGERS: Final = Kind(
+    "triggers",
+    "trigger",
+    Trigger,
+    validate_trigger,
+    is_namespaced=False,
+    check_name=partial(validate_qualified, validate_name),
+    fields={"namespace": namespace_of_object},
+    namespace_of=namespace_of_object,
+)
 
 
 def delivery_key(trigger: str, digest: str) -> bytes:

@@ -26,7 +26,9 @@ def audit_timeouts(log: AuditLog, ids: Ids, old: Run, new: Run) -> None:
                 request_id=ids.request_id(),
                 user=_SERVER,
                 address="",
-                action=Attributes(_REJECT, name=f"{new.metadata.name}/{step.name}"),
+                action=Attributes(
+                    _REJECT, new.metadata.namespace, f"{new.metadata.name}/{step.name}"
+                ),
                 is_allowed=True,
                 status=_OK,
                 reason=step.reason,

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from decube.jobs.definitions.arguments import ALL_VALUES_BYTES_MAX, resolve_arguments
 from decube.jobs.definitions.steps import in_execution_order, jobs_named_by, task_of_step
+from decube.jobs.namespaces import beside
 from decube.jobs.runs.dispatch.matching import required_features
 from decube.jobs.runs.service import concurrency_limits
 from decube.jobs.runs.types import Run, RunRequest, RunSpec
@@ -47,6 +48,7 @@ def build_child(
         parent=parent.metadata.name,
         step=step.name,
         is_inline=not step.job,
+        log_groups=workflow.log_groups,
     )
     if step.job:
         spec = _as_run_of_job(spec, step.job, parent)
@@ -59,13 +61,13 @@ def build_child(
     if not spec.is_workflow:
         spec = replace(spec, features=required_features(spec.task, spec.inputs))
     labels = workflow.step_jobs[step.job].labels if step.job else parent.metadata.labels
-    return Run(replace(metadata, labels=labels), spec)
+    return Run(replace(metadata, namespace=parent.metadata.namespace, labels=labels), spec)
 
 
 def _as_run_of_job(spec: RunSpec, name: str, parent: Run) -> RunSpec:
     """Give a step's run the parameters, secrets, limits and receivers of the job that it names."""
     workflow = parent.spec
-    named = workflow.step_jobs[name]
+    named, name = workflow.step_jobs[name], beside(workflow.job, name)
     env_vars = named.spec.env_vars
     declared = {parameter.name for parameter in env_vars.args}
     # These were validated when the workflow was queued.
@@ -85,6 +87,7 @@ def _as_run_of_job(spec: RunSpec, name: str, parent: Run) -> RunSpec:
         secret_names=(*(needed.name for needed in env_vars.secrets), *secret),
         inputs=tuple(file for file in spec.inputs if file.variable in ("", *declared)),
         notify=named.spec.notify,
+        log_groups=named.spec.log_groups or workflow.log_groups,
         # A limit that an ancestor holds would never be free, so the steps take turns instead.
         limits=dict(
             (f"workflow/{parent.metadata.name}/{limit}", 1) if limit in held else (limit, size)

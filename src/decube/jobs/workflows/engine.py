@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from decube.jobs.runs.dispatch.limits import job_name_of, limit_of_slot
-from decube.jobs.runs.dispatch.matching import required_labels
+from decube.jobs.runs.dispatch.matching import labels_required_by
 from decube.jobs.runs.dispatch.queue import RunClaim, cached_row, run_id_of, run_key
 from decube.jobs.runs.states import cancel, give_up_pending, is_finished
 from decube.jobs.runs.storage import RunUpdate
@@ -224,7 +224,7 @@ class WorkflowEngine:
         spec, status = entry.view.spec, entry.view.status
         if status.state != "PENDING" or status.is_in_doubt:
             return ""
-        required = required_labels(spec.task.requires, spec.executor, spec.features)
+        required = labels_required_by(spec)
         return self._sessions.no_executor_reason(required)
 
     async def _write(self, run: Run, planned: Plan) -> Run:

@@ -22,7 +22,7 @@ from msgspec.structs import replace
 from decube.jobs.definitions.step_validation import MACHINES_MAX
 from decube.jobs.definitions.steps import task_of_step
 from decube.jobs.file_names import selects
-from decube.jobs.runs.dispatch.matching import no_executor_reason, required_labels
+from decube.jobs.runs.dispatch.matching import grant_for, no_executor_reason
 from decube.jobs.runs.index import FINISHED_STATES
 from decube.jobs.runs.types import NestedApprovals, StepRun, StepStatus
 from decube.jobs.types import Approval, FanOut, Step
@@ -336,7 +336,7 @@ class _Planner:
 
     def _required_labels(self, step: Step) -> Mapping[str, str]:
         spec = self._run.spec
-        return required_labels(task_of_step(step, spec.task, spec.step_jobs).requires, "", ())
+        return task_of_step(step, spec.task, spec.step_jobs).requires | grant_for(spec.job)
 
     def _await_approval(self, approval: Approval, status: StepStatus) -> StepStatus:
         if self._run.status.cancelled_by:

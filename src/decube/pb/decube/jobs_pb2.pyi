@@ -156,6 +156,7 @@ class Run(_message.Message):
     STEP_FIELD_NUMBER: _builtins.int
     OUTPUTS_FIELD_NUMBER: _builtins.int
     FILES_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     job: _builtins.str
     state: _builtins.str
@@ -183,6 +184,8 @@ class Run(_message.Message):
     parent: _builtins.str
     """the run of the workflow whose step this run executes"""
     step: _builtins.str
+    namespace: _builtins.str
+    """empty: a run of a global job"""
     @_builtins.property
     def arguments(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """without secret ones"""
@@ -226,10 +229,11 @@ class Run(_message.Message):
         step: _builtins.str = ...,
         outputs: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         files: _abc.Iterable[Global___RunFile] | None = ...,
+        namespace: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "exit_code", b"exit_code"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "arguments", b"arguments", "attempt", b"attempt", "attempts", b"attempts", "cancelled_by", b"cancelled_by", "created_at", b"created_at", "executor", b"executor", "exit_code", b"exit_code", "files", b"files", "finished_at", b"finished_at", "id", b"id", "is_workflow", b"is_workflow", "job", b"job", "labels", b"labels", "outputs", b"outputs", "parent", b"parent", "priority", b"priority", "reason", b"reason", "resource_version", b"resource_version", "retry_of", b"retry_of", "schedule", b"schedule", "scheduled_at", b"scheduled_at", "started_at", b"started_at", "state", b"state", "step", b"step", "trigger", b"trigger", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "arguments", b"arguments", "attempt", b"attempt", "attempts", b"attempts", "cancelled_by", b"cancelled_by", "created_at", b"created_at", "executor", b"executor", "exit_code", b"exit_code", "files", b"files", "finished_at", b"finished_at", "id", b"id", "is_workflow", b"is_workflow", "job", b"job", "labels", b"labels", "namespace", b"namespace", "outputs", b"outputs", "parent", b"parent", "priority", b"priority", "reason", b"reason", "resource_version", b"resource_version", "retry_of", b"retry_of", "schedule", b"schedule", "scheduled_at", b"scheduled_at", "started_at", b"started_at", "state", b"state", "step", b"step", "trigger", b"trigger", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__exit_code: _TypeAlias = _typing.Literal["exit_code"]  # noqa: Y015
     _WhichOneofArgType__exit_code: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code"]  # noqa: Y015
@@ -287,6 +291,7 @@ class CreateRunRequest(_message.Message):
     IDEMPOTENCY_KEY_FIELD_NUMBER: _builtins.int
     CALLBACK_URL_FIELD_NUMBER: _builtins.int
     job: _builtins.str
+    """in a namespace: NAMESPACE/NAME, as all names of jobs, schedules and triggers"""
     priority: _builtins.int
     """unset: that of the job"""
     idempotency_key: _builtins.str
@@ -348,6 +353,8 @@ class ListRunsRequest(_message.Message):
     LIMIT_FIELD_NUMBER: _builtins.int
     CONTINUATION_TOKEN_FIELD_NUMBER: _builtins.int
     PARENT_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    LABEL_SELECTOR_FIELD_NUMBER: _builtins.int
     job: _builtins.str
     """empty fields want all"""
     user: _builtins.str
@@ -358,6 +365,9 @@ class ListRunsRequest(_message.Message):
     continuation_token: _builtins.str
     parent: _builtins.str
     """the runs of a workflow's own commands are listed only with this"""
+    namespace: _builtins.str
+    """empty: the global runs; *: all"""
+    label_selector: _builtins.str
     def __init__(
         self,
         *,
@@ -368,10 +378,12 @@ class ListRunsRequest(_message.Message):
         limit: _builtins.int = ...,
         continuation_token: _builtins.str = ...,
         parent: _builtins.str = ...,
+        namespace: _builtins.str = ...,
+        label_selector: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["continuation_token", b"continuation_token", "job", b"job", "limit", b"limit", "parent", b"parent", "schedule", b"schedule", "state", b"state", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["continuation_token", b"continuation_token", "job", b"job", "label_selector", b"label_selector", "limit", b"limit", "namespace", b"namespace", "parent", b"parent", "schedule", b"schedule", "state", b"state", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -778,15 +790,19 @@ class UploadFileRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     CONTENT_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
     content: _builtins.bytes
+    namespace: _builtins.str
+    """in which the caller may run jobs"""
     def __init__(
         self,
         *,
         content: _builtins.bytes = ...,
+        namespace: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "namespace", b"namespace"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1039,6 +1055,7 @@ class Schedule(_message.Message):
     MISSED_COUNT_FIELD_NUMBER: _builtins.int
     LAST_MISSED_TIME_FIELD_NUMBER: _builtins.int
     LAST_MISSED_REASON_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     job: _builtins.str
     cron: _builtins.str
@@ -1065,6 +1082,8 @@ class Schedule(_message.Message):
     """all other times without a run"""
     last_missed_time: _builtins.str
     last_missed_reason: _builtins.str
+    namespace: _builtins.str
+    """only in responses; requests have it in `name`"""
     @_builtins.property
     def arguments(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """without secret ones in responses"""
@@ -1097,10 +1116,11 @@ class Schedule(_message.Message):
         missed_count: _builtins.int = ...,
         last_missed_time: _builtins.str = ...,
         last_missed_reason: _builtins.str = ...,
+        namespace: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["arguments", b"arguments", "at", b"at", "catch_up_seconds", b"catch_up_seconds", "created_at", b"created_at", "cron", b"cron", "job", b"job", "last_missed_reason", b"last_missed_reason", "last_missed_time", b"last_missed_time", "last_reason", b"last_reason", "last_run", b"last_run", "last_time", b"last_time", "missed_count", b"missed_count", "name", b"name", "next", b"next", "overlap", b"overlap", "paused", b"paused", "resource_version", b"resource_version", "skipped_count", b"skipped_count", "time_zone", b"time_zone", "updated_at", b"updated_at", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["arguments", b"arguments", "at", b"at", "catch_up_seconds", b"catch_up_seconds", "created_at", b"created_at", "cron", b"cron", "job", b"job", "last_missed_reason", b"last_missed_reason", "last_missed_time", b"last_missed_time", "last_reason", b"last_reason", "last_run", b"last_run", "last_time", b"last_time", "missed_count", b"missed_count", "name", b"name", "namespace", b"namespace", "next", b"next", "overlap", b"overlap", "paused", b"paused", "resource_version", b"resource_version", "skipped_count", b"skipped_count", "time_zone", b"time_zone", "updated_at", b"updated_at", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1171,18 +1191,22 @@ class ListSchedulesRequest(_message.Message):
 
     LIMIT_FIELD_NUMBER: _builtins.int
     CONTINUATION_TOKEN_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
     limit: _builtins.int
     """0: the server's default"""
     continuation_token: _builtins.str
+    namespace: _builtins.str
+    """empty: the global ones; *: all"""
     def __init__(
         self,
         *,
         limit: _builtins.int = ...,
         continuation_token: _builtins.str = ...,
+        namespace: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["continuation_token", b"continuation_token", "limit", b"limit"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["continuation_token", b"continuation_token", "limit", b"limit", "namespace", b"namespace"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1450,6 +1474,7 @@ class Trigger(_message.Message):
     LAST_RUN_FIELD_NUMBER: _builtins.int
     CREATED_AT_FIELD_NUMBER: _builtins.int
     RESOURCE_VERSION_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     job: _builtins.str
     scheme: _builtins.str
@@ -1470,6 +1495,8 @@ class Trigger(_message.Message):
     last_run: _builtins.str
     created_at: _builtins.str
     resource_version: _builtins.str
+    namespace: _builtins.str
+    """only in responses; requests have it in `name`"""
     @_builtins.property
     def arguments(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -1499,10 +1526,11 @@ class Trigger(_message.Message):
         last_run: _builtins.str = ...,
         created_at: _builtins.str = ...,
         resource_version: _builtins.str = ...,
+        namespace: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["arguments", b"arguments", "conditions", b"conditions", "created_at", b"created_at", "from_payload", b"from_payload", "has_secret", b"has_secret", "job", b"job", "last_reason", b"last_reason", "last_result", b"last_result", "last_run", b"last_run", "last_time", b"last_time", "name", b"name", "path", b"path", "paused", b"paused", "previous_secret_expires_at", b"previous_secret_expires_at", "resource_version", b"resource_version", "scheme", b"scheme", "secret_created_at", b"secret_created_at", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["arguments", b"arguments", "conditions", b"conditions", "created_at", b"created_at", "from_payload", b"from_payload", "has_secret", b"has_secret", "job", b"job", "last_reason", b"last_reason", "last_result", b"last_result", "last_run", b"last_run", "last_time", b"last_time", "name", b"name", "namespace", b"namespace", "path", b"path", "paused", b"paused", "previous_secret_expires_at", b"previous_secret_expires_at", "resource_version", b"resource_version", "scheme", b"scheme", "secret_created_at", b"secret_created_at", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1639,18 +1667,22 @@ class ListTriggersRequest(_message.Message):
 
     LIMIT_FIELD_NUMBER: _builtins.int
     CONTINUATION_TOKEN_FIELD_NUMBER: _builtins.int
+    NAMESPACE_FIELD_NUMBER: _builtins.int
     limit: _builtins.int
     """0: the server's default"""
     continuation_token: _builtins.str
+    namespace: _builtins.str
+    """empty: the global ones; *: all"""
     def __init__(
         self,
         *,
         limit: _builtins.int = ...,
         continuation_token: _builtins.str = ...,
+        namespace: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["continuation_token", b"continuation_token", "limit", b"limit"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["continuation_token", b"continuation_token", "limit", b"limit", "namespace", b"namespace"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

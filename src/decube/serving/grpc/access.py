@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
     from decube.access.audit.policy import Stage
     from decube.serving.grpc.context import CallContext
+    from decube.serving.part import Locate
 
 _OK, _INTERNAL = 200, 500
 _CLOCK: Final = SystemClock()
@@ -118,6 +119,7 @@ class AuthorizedCall:
         self._mode = mode
         self._is_public = call.permission == PUBLIC
         self._attributes = _attributes_of(call, request)
+        self._locate = call.locate
         self._request = request
         self._context = context
         self._request_id = _IDS.request_id()
@@ -134,7 +136,16 @@ class AuthorizedCall:
         # A public call can have a secret of its own in the metadata.
         if not self._is_public:
             await self._authenticate()
+            if self._locate is not None:
+                await self._locate_object(self._locate)
             self._check_permission()
+
+    async def _locate_object(self, locate: Locate) -> None:
+        declared = self._attributes
+        self._attributes = await locate(self._request, self.caller.user, declared)
+        self._locate = None
+        if self._attributes.name != declared.name:
+            self.caller.object_name = declared.name
 
     async def check_any_object(self) -> None:
         """Like `check`, but deny only a caller who lacks the permission for all objects."""

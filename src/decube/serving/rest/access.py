@@ -89,7 +89,11 @@ class RestAccess:
         if required.namespace == "body" and is_body_pending(request.scope):
             self._deny_if_never_allowed(request.scope, required.permission)
         query = endpoint.signature.query_of(request.scope).values
-        request.scope["state"][_ATTRIBUTES_KEY] = await attributes_of(required, request, query)
+        state = request.scope["state"]
+        state[_ATTRIBUTES_KEY] = declared = await attributes_of(required, request, query)
+        state[_ATTRIBUTES_KEY] = located = await endpoint.locate(request, declared)
+        if located.name != declared.name:
+            set_object(request.scope, declared.name)
         if self._guard.is_on:
             self._check_permission(request.scope)
         elif mode is not None:

@@ -55,10 +55,12 @@ from decube.serving.rest.responses import json_response
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Mapping
 
+    from decube.access.permissions import Attributes
     from decube.serving.open_streams import Revocation
     from decube.serving.rest.asgi import ASGIApp, Scope
     from decube.serving.rest.parameters import Schema
     from decube.serving.rest.permissions import RoutePermission
+    from decube.serving.rest.request import Request
     from decube.serving.rest.streams import Drain
 
     Handler = Callable[..., Awaitable[msgspec.Struct | ASGIApp]]
@@ -226,6 +228,10 @@ class Endpoint:
     def signature(self) -> HandlerSignature:
         """Evaluated on first use, because that of every route would delay the server's start."""
         return HandlerSignature(self.route, self.handler, self._fixed_arguments)
+
+    async def locate(self, request: Request, declared: Attributes) -> Attributes:  # noqa: ARG002
+        """Return what to authorize. A subclass can look up the namespace of the object."""
+        return declared
 
     async def handle(self, scope: Scope, body: bytes = b"") -> ASGIApp:
         """Parse a request, call the handler, and return its response."""

@@ -154,7 +154,8 @@ async def test_a_rejection_names_the_namespaces_that_need_no_new_grant(access: A
     both = "jane has such a role only in docs, team: use `--namespace docs`, or "
     assert hint("list pods", "default") == hint("list pods", "") == both
     assert "only in team: use `--namespace team`" in hint("delete pods", "docs")
-    assert hint("create runs.decube", "") == "jane has such a role only in team, but "
+    assert "only in team: use `--namespace team`" in hint("create runs.decube", "")
+    assert hint("create leases.decube", "") == "jane has such a role only in team, but "
     assert hint("create roles.rbac.authorization.k8s.io", "team") == ""
     await access.create(bind("cluster-admin", "jane", namespace="own"))
     assert "`--namespace own`" in hint("list roles.rbac.authorization.k8s.io", "")

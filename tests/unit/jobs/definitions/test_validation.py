@@ -32,7 +32,7 @@ def test_names_of_octavius_are_valid() -> None:
         validate_job(job(name))
 
 
-@pytest.mark.parametrize("name", ["", "a/b", "-a", "a b", "..", "a$b", "é", "a" * 64])
+@pytest.mark.parametrize("name", ["", "a/b/c", "/b", "a/", "-a", "a b", "..", "a$b", "é", "a" * 64])
 def test_names_need_no_quotes(name: str) -> None:
     with pytest.raises(Invalid) as rejected:
         validate_job(job(name))

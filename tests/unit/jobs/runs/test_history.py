@@ -103,7 +103,7 @@ async def test_removal_stops_when_the_leadership_ends(store: CountingStore) -> N
     cutoff, is_leader = SystemClock().now() + timedelta(days=1), iter((True, False))
     await RunHistory(store, UnreadableRows()).remove(cutoff, lambda: next(is_leader))
     left = await store.range(RangeRequest(range=FINISHED_RUNS.scope(), count_only=True))
-    assert left.count == NUMBER - 25
+    assert left.count == NUMBER - 21
 
 
 async def test_a_list_of_active_runs_does_not_read_the_queue() -> None:

@@ -74,7 +74,7 @@ class Server:
         objects = Objects(store, TRIGGERS, unreadable, clock=clock, ids=ids)
         self.runs = RunService(store, RunStorage(store, unreadable), catalog, clock)
         self.triggers = TriggerService(
-            store, objects, catalog, lambda _: None, clock=clock, ids=ids
+            store, objects, catalog, lambda *_: None, clock=clock, ids=ids
         )
         self.receiver = DeliveryReceiver(store, objects, self.triggers, self.runs, clock)
         self.retention = DeliveryRetention(store, objects, lambda: True, clock)

@@ -7,6 +7,7 @@ from urllib.parse import quote
 
 import msgspec
 
+from decube.jobs.api.rest.authentication import JobNamespace
 from decube.jobs.api.rest.executors import EXECUTOR_WORK, ExecutorName
 from decube.jobs.api.rest.log_responses import range_response
 from decube.jobs.api.rest.runs import RunId
@@ -76,7 +77,12 @@ class FileRoutes:
         response=FileReceived,
         errors=(413, *STORE_ERRORS),
     )
-    async def upload_file(self, scope: Scope, sha256: Digest) -> ASGIApp:
+    async def upload_file(
+        self,
+        scope: Scope,
+        sha256: Digest,
+        namespace: JobNamespace = "",  # noqa: ARG002 - it selects the role
+    ) -> ASGIApp:
         """Upload a file for a parameter of a job.
 
         Pass the `argument` of the response when you run the job; it works for no other user. The

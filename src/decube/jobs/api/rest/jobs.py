@@ -12,8 +12,10 @@ from typing import TYPE_CHECKING, Annotated, Final, Literal
 import msgspec
 from msgspec import UNSET, UnsetType
 
+from decube.jobs.api.rest.authentication import JobNamespace, ListedNamespace
 from decube.jobs.definitions.step_warnings import step_warnings
 from decube.jobs.definitions.validation import VARIABLE_LENGTH_MAX
+from decube.jobs.namespaces import namespace_of, qualify
 from decube.jobs.types import (
     Approval,
     EnvVars,
@@ -125,10 +127,12 @@ class JobBody(JobSpec, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The request body that creates or replaces a job. Absent fields get their defaults.
 
     In an update, `name` must be absent or match the URL, and `resource_version` is a precondition.
-    The last four fields are set by the server, and ignored here.
+    `namespace` must be absent or match that of the query. The last four fields are set by the
+    server, and ignored here.
     """
 
     name: str = ""
+    namespace: str = ""
     labels: dict[str, str] = msgspec.field(default_factory=dict)
     env_vars: JobVariables = JobVariables()
     retries: JobRetries = JobRetries()
@@ -140,15 +144,27 @@ class JobBody(JobSpec, frozen=True, kw_only=True, forbid_unknown_fields=True):
     uid: str | UnsetType = UNSET
     generation: int | UnsetType = UNSET
 
+    def qualified_name(self, namespace: str) -> str:
+        """Return the job's name in the namespace of a request. Raises `Invalid`."""
+        if self.namespace not in ("", namespace):
+            raise Invalid(
+                f"namespace {quoted(self.namespace)} is not that of the request: give it as the "
+                "query parameter namespace too",
+                field="namespace",
+            )
+        return qualify(namespace, self.name)
+
     def spec(self) -> JobSpec:
         """Convert the body to a `JobSpec` of the stored types, so that specs can be compared."""
         return msgspec.convert(msgspec.to_builtins(self), JobSpec)
 
 
 class JobView(JobSpec, frozen=True, kw_only=True, omit_defaults=False):
-    """A published job, as the API returns it."""
+    """A published job, as the API returns it. In a `namespace`, its `name` is `NAMESPACE/NAME`."""
 
     name: str
+    namespace: str | UnsetType = UNSET
+    restrict_logs: bool | UnsetType = UNSET  # type: ignore[assignment]
     labels: dict[str, str]
     created_at: str
     updated_at: str
@@ -197,8 +213,10 @@ def job_view_of(job: Job) -> JobView:
     """Convert a stored job to its API representation."""
     metadata = job.metadata
     return JobView(
-        **msgspec.structs.asdict(job.spec),
+        # Released servers, to which a client may send this, reject the newer fields.
+        **msgspec.structs.asdict(job.spec) | {"restrict_logs": job.spec.restrict_logs or UNSET},
         name=metadata.name,
+        namespace=namespace_of(metadata.name) or UNSET,
         labels=metadata.labels,
         created_at=metadata.creation_timestamp,
         updated_at=metadata.update_timestamp,
@@ -229,10 +247,14 @@ class JobRoutes:
         label_selector: LabelSelector = "",
         limit: Limit = 0,
         continue_token: ContinueToken = "",
+        namespace: ListedNamespace = "",
     ) -> JobList:
         """List jobs."""
         page = await self._jobs.list(
-            parse_selector(label_selector), limit=limit, continue_token=continue_token
+            parse_selector(label_selector),
+            namespace=namespace,
+            limit=limit,
+            continue_token=continue_token,
         )
         jobs = [job_view_of(job) for job in page.items]
         return JobList(
@@ -253,7 +275,9 @@ class JobRoutes:
         etag=True,
         errors=(409, *STORE_ERRORS),
     )
-    async def create_job(self, scope: Scope, body: JobBody, *, dry_run: DryRun = False) -> ASGIApp:
+    async def create_job(
+        self, scope: Scope, body: JobBody, *, namespace: JobNamespace = "", dry_run: DryRun = False
+    ) -> ASGIApp:
         """Publish a job.
 
         The body is Octavius' `metadata.json`, with more fields.
@@ -268,7 +292,8 @@ class JobRoutes:
         if dry_run:
             set_dry_run(scope)
         create = self._jobs.preview_create if dry_run else self._jobs.create
-        return await self._stored_response(201, await create(body.name, body.spec(), body.labels))
+        job = await create(body.qualified_name(namespace), body.spec(), body.labels)
+        return await self._stored_response(201, job)
 
     @get(
         "/api/v1/jobs/{name}",
@@ -277,9 +302,9 @@ class JobRoutes:
         etag=True,
         errors=(404, *STORE_ERRORS),
     )
-    async def get_job(self, name: JobName) -> ASGIApp:
+    async def get_job(self, name: JobName, namespace: JobNamespace = "") -> ASGIApp:
         """Read a job."""
-        view = job_view_of(await self._jobs.get(name))
+        view = job_view_of(await self._jobs.get(qualify(namespace, name)))
         found = JobFound(view, warnings=tuple(step_warnings(view.steps)))
         return json_response(200, found, etag_header(view.resource_version))
 
@@ -299,6 +324,7 @@ class JobRoutes:
         body: JobBody,
         version: ExpectedVersion = "",
         *,
+        namespace: JobNamespace = "",
         dry_run: DryRun = False,
     ) -> ASGIApp:
         """Replace the definition of a job.
@@ -307,7 +333,8 @@ class JobRoutes:
         `max_running`. With `resource_version` (in the body or the query) or `If-Match`, the update
         succeeds only at that version.
         """
-        if body.name not in ("", name):
+        name = qualify(namespace, name)
+        if body.qualified_name(namespace) not in ("", name):
             raise Invalid(
                 f"name {quoted(body.name)} differs from {quoted(name)} in the URL: "
                 "it cannot change",
@@ -332,14 +359,18 @@ class JobRoutes:
         errors=(409, *STORE_ERRORS),
     )
     async def delete_job(
-        self, scope: Scope, name: JobName, version: ExpectedVersion = ""
+        self,
+        scope: Scope,
+        name: JobName,
+        version: ExpectedVersion = "",
+        namespace: JobNamespace = "",
     ) -> Deleted:
         """Delete a job with its secrets.
 
         Runs that exist continue; one that still needs a secret of the job fails. `deleted` is false
         if the job did not exist.
         """
-        condition = read_condition(scope, version)
+        name, condition = qualify(namespace, name), read_condition(scope, version)
 
         async def write(expected: str) -> bool:
             return await self._jobs.delete(name, resource_version=expected)

@@ -40,8 +40,8 @@ from decube.serving.rest.websocket import is_websocket
 
 if TYPE_CHECKING:
     from decube.jobs.api.rest.log_responses import LogSink
+    from decube.jobs.api.services import JobServices
     from decube.jobs.logs.reader import SelectedLog
-    from decube.jobs.logs.service import LogService
     from decube.serving.rest.asgi import Receive, Send
     from decube.serving.rest.cors import Cors
 ATTEMPT_MAX: Final = 1_000_000
@@ -96,9 +96,10 @@ class _LogInfo(NamedTuple):
 class LogRoutes:
     """The handlers of the routes that read and append to the logs of runs."""
 
-    def __init__(self, logs: LogService, streams: RestStreams, cors: Cors) -> None:
-        self._reader = logs.reader
-        self._writer = logs.writer
+    def __init__(self, services: JobServices, streams: RestStreams, cors: Cors) -> None:
+        self._reader = services.logs.reader
+        self._writer = services.logs.writer
+        self._authorize_log = services.authorization.authorize_log
         self._streams = streams
         self._cors = cors
 
@@ -128,7 +129,7 @@ class LogRoutes:
         `Accept: text/event-stream` the log is followed as events, whose ids let a browser continue;
         the event `end` is the last one. A WebSocket gets text messages.
         """
-        validate_run_id(run_id)
+        await self._authorize_log(user_of(scope), validate_run_id(run_id))
         headers, start = headers_of(scope), offset or 0
         has_events = b"text/event-stream" in headers.get(b"accept", b"")
         last_event = headers.get(b"last-event-id", b"") if has_events else b""

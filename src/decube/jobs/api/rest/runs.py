@@ -5,15 +5,19 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
+from msgspec import UNSET, UnsetType
 
+from decube.jobs.api.rest.authentication import JobNamespace, ListedNamespace
+from decube.jobs.namespaces import namespace_of, qualify
 from decube.jobs.runs.history import RunQuery
 from decube.jobs.runs.types import Attempt, Run, RunRequest, State
 from decube.jobs.types import StoredFile
 from decube.kit.errors import Invalid
-from decube.model.names import quoted
+from decube.model.names import ALL_NAMESPACES, quoted
+from decube.model.selector import parse_selector
 from decube.serving.rest.access import set_object, user_of
 from decube.serving.rest.asgi import Scope
-from decube.serving.rest.parameters import ContinueToken, Limit, Path, Query
+from decube.serving.rest.parameters import ContinueToken, LabelSelector, Limit, Path, Query
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.routing import STORE_ERRORS, get, post
 from decube.serving.rest.streams import interruptible
@@ -57,10 +61,10 @@ class RunCreation(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     idempotency_key: str = ""
     callback_url: str = ""
 
-    def request(self) -> RunRequest:
-        """Convert the body to the service's `RunRequest`."""
+    def request(self, namespace: str) -> RunRequest:
+        """Convert the body to the service's `RunRequest`. Raises `Invalid`."""
         return RunRequest(
-            job=self.job,
+            job=qualify(namespace, self.job, "job"),
             arguments=self.arguments,
             priority=self.priority,
             idempotency_key=self.idempotency_key,
@@ -78,7 +82,8 @@ class RunView(msgspec.Struct, frozen=True, kw_only=True):
     """A run as the API returns it, without its secret arguments.
 
     `attempt` is the number of the current attempt; `attempts` lists the earlier ones. A run that
-    `is_workflow` has steps instead of a log; the run of a `step` has it as its `parent`.
+    `is_workflow` has steps instead of a log; the run of a `step` has it as its `parent`. In a
+    `namespace`, `job`, `schedule` and `trigger` are `NAMESPACE/NAME`.
     """
 
     id: str
@@ -107,6 +112,7 @@ class RunView(msgspec.Struct, frozen=True, kw_only=True):
     is_workflow: bool
     parent: str
     step: str
+    namespace: str | UnsetType = UNSET
 
 
 class RunFound(msgspec.Struct, frozen=True):
@@ -159,6 +165,20 @@ def run_view_of(run: Run) -> RunView:
         is_workflow=spec.is_workflow,
         parent=spec.parent,
         step=spec.step,
+        namespace=namespace_of(spec.job) or UNSET,
+    )
+
+
+def scoped(query: RunQuery) -> RunQuery:
+    """Return a client's query with the names of its namespace qualified. Raises `Invalid`."""
+    if query.namespace == ALL_NAMESPACES:
+        return query
+    if query.parent and not query.namespace:  # The request was authorized for that run.
+        return msgspec.structs.replace(query, namespace=ALL_NAMESPACES)
+    return msgspec.structs.replace(
+        query,
+        job=qualify(query.namespace, query.job, "job"),
+        schedule=qualify(query.namespace, query.schedule, "schedule"),
     )
 
 
@@ -178,6 +198,8 @@ class RunRoutes:
     async def list_runs(
         self,
         *,
+        namespace: ListedNamespace = "",
+        label_selector: LabelSelector = "",
         job: Annotated[str, Query("Only runs of this job.")] = "",
         user: Annotated[str, Query("Only runs of this user.")] = "",
         state: StateFilter = "",
@@ -192,6 +214,8 @@ class RunRoutes:
         runs of a workflow's own commands are listed only with `parent`.
         """
         query = RunQuery(
+            namespace=namespace,
+            selector=parse_selector(label_selector),
             job=job,
             user=user,
             state=state.upper(),
@@ -200,7 +224,7 @@ class RunRoutes:
             limit=limit,
             before=continue_token,
         )
-        page = await self._history.list(query)
+        page = await self._history.list(scoped(query))
         return RunList([self._to_run_view(run) for run in page.runs], len(page.runs), page.before)
 
     @post(
@@ -210,12 +234,14 @@ class RunRoutes:
         status=201,
         errors=(404, 409, *STORE_ERRORS),
     )
-    async def create_run(self, scope: Scope, body: RunCreation) -> RunFound:
+    async def create_run(
+        self, scope: Scope, body: RunCreation, namespace: JobNamespace = ""
+    ) -> RunFound:
         """Run a job.
 
         The run is queued durably before the response. All arguments are validated first.
         """
-        run = await self._runs.queue(user_of(scope), body.request())
+        run = await self._runs.queue(user_of(scope), body.request(namespace))
         set_object(scope, run.metadata.name)
         return RunFound(self._to_run_view(run))
 
@@ -226,12 +252,15 @@ class RunRoutes:
         status=201,
         errors=(404, 409, *STORE_ERRORS),
     )
-    async def create_runs(self, scope: Scope, body: RunBatch) -> RunsQueued:
+    async def create_runs(
+        self, scope: Scope, body: RunBatch, namespace: JobNamespace = ""
+    ) -> RunsQueued:
         """Queue a batch of runs.
 
         If one run is invalid, none is queued.
         """
-        runs = await self._runs.queue_all(user_of(scope), [run.request() for run in body.runs])
+        requests = [run.request(namespace) for run in body.runs]
+        runs = await self._runs.queue_all(user_of(scope), requests)
         return RunsQueued([run.metadata.name for run in runs])
 
     @get("/api/v1/runs/{id}", needs("get", "runs", name="id"), errors=(404, *STORE_ERRORS))

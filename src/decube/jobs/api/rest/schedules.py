@@ -6,7 +6,10 @@ import asyncio
 from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
+from msgspec import UNSET, UnsetType
 
+from decube.jobs.api.rest.authentication import JobNamespace, ListedNamespace
+from decube.jobs.namespaces import namespace_of, qualify
 from decube.jobs.schedules.recurrence import cron_step_warnings
 from decube.jobs.schedules.service import ScheduleChange, ScheduleService
 from decube.jobs.schedules.types import Overlap, Schedule
@@ -79,6 +82,7 @@ class ScheduleView(msgspec.Struct, frozen=True, kw_only=True):
     created_at: str
     updated_at: str
     resource_version: str
+    namespace: str | UnsetType = UNSET
 
 
 class ScheduleFound(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -118,6 +122,7 @@ def schedule_view_of(schedule: Schedule, upcoming: list[str]) -> ScheduleView:
     meta, spec, status = schedule.metadata, schedule.spec, schedule.status
     return ScheduleView(
         name=meta.name,
+        namespace=namespace_of(meta.name) or UNSET,
         job=spec.job,
         cron=spec.cron,
         time_zone=spec.time_zone,
@@ -154,9 +159,10 @@ class ScheduleRoutes:
         continue_token: ContinueToken = "",
         next_count: NextCount = 0,
         next_days: NextDays = 0,
+        namespace: ListedNamespace = "",
     ) -> ScheduleList:
         """List schedules."""
-        page = await self._schedules.list(limit, continue_token)
+        page = await self._schedules.list(limit, continue_token, namespace=namespace)
         count = next_count or 1
         if count > NEXT_TIMES_MAX:
             raise Invalid(f"next is above {NEXT_TIMES_MAX}", field="next")
@@ -180,32 +186,36 @@ class ScheduleRoutes:
         status=201,
         errors=(404, 409, *STORE_ERRORS),
     )
-    async def create_schedule(self, scope: Scope, body: ScheduleCreation) -> ScheduleFound:
+    async def create_schedule(
+        self, scope: Scope, body: ScheduleCreation, namespace: JobNamespace = ""
+    ) -> ScheduleFound:
         """Create a schedule that runs a job.
 
         `cron` has five fields or is a macro like `@daily`, evaluated in `time_zone`. `at` is the
         date of a single run. The response lists the next launch times.
         """
         set_object(scope, body.name)
-        return self._to_response(await self._schedules.create(body.name, body, user_of(scope)))
+        name = qualify(namespace, body.name)
+        return self._to_response(await self._schedules.create(name, body, user_of(scope)))
 
     @get(
         "/api/v1/schedules/{name}",
         needs("get", "schedules", name="name"),
         errors=(404, *STORE_ERRORS),
     )
-    async def get_schedule(self, name: ScheduleName) -> ScheduleFound:
+    async def get_schedule(self, name: ScheduleName, namespace: JobNamespace = "") -> ScheduleFound:
         """Read a schedule."""
-        return self._to_response(await self._schedules.get(name))
+        return self._to_response(await self._schedules.get(qualify(namespace, name)))
 
     @put("/api/v1/schedules/{name}", _UPDATE, example=_EXAMPLE, errors=(404, 409, *STORE_ERRORS))
     async def update_schedule(
-        self, scope: Scope, name: ScheduleName, body: ScheduleChange
+        self, scope: Scope, name: ScheduleName, body: ScheduleChange, namespace: JobNamespace = ""
     ) -> ScheduleFound:
         """Change fields of a schedule.
 
         Absent fields are unchanged. Its runs then belong to the user of this request.
         """
+        name = qualify(namespace, name)
         return self._to_response(await self._schedules.update(name, body, user_of(scope)))
 
     @delete(
@@ -213,25 +223,31 @@ class ScheduleRoutes:
         needs("delete", "schedules", name="name"),
         errors=(409, *STORE_ERRORS),
     )
-    async def delete_schedule(self, name: ScheduleName) -> Deleted:
+    async def delete_schedule(self, name: ScheduleName, namespace: JobNamespace = "") -> Deleted:
         """Delete a schedule.
 
         Its runs are kept.
         """
-        return Deleted(await self._schedules.delete(name))
+        return Deleted(await self._schedules.delete(qualify(namespace, name)))
 
     @post("/api/v1/schedules/{name}/pause", _UPDATE, errors=(404, 409, *STORE_ERRORS))
-    async def pause_schedule(self, scope: Scope, name: ScheduleName) -> ScheduleFound:
+    async def pause_schedule(
+        self, scope: Scope, name: ScheduleName, namespace: JobNamespace = ""
+    ) -> ScheduleFound:
         """Pause a schedule."""
+        name = qualify(namespace, name)
         schedule = await self._schedules.set_paused(name, user_of(scope), paused=True)
         return self._to_response(schedule)
 
     @post("/api/v1/schedules/{name}/resume", _UPDATE, errors=(404, 409, *STORE_ERRORS))
-    async def resume_schedule(self, scope: Scope, name: ScheduleName) -> ScheduleFound:
+    async def resume_schedule(
+        self, scope: Scope, name: ScheduleName, namespace: JobNamespace = ""
+    ) -> ScheduleFound:
         """Resume a schedule.
 
         Launch times during the pause are not caught up.
         """
+        name = qualify(namespace, name)
         schedule = await self._schedules.set_paused(name, user_of(scope), paused=False)
         return self._to_response(schedule)
 
@@ -241,12 +257,14 @@ class ScheduleRoutes:
         status=201,
         errors=(404, 409, *STORE_ERRORS),
     )
-    async def trigger_schedule(self, scope: Scope, name: ScheduleName) -> ScheduleTriggered:
+    async def trigger_schedule(
+        self, scope: Scope, name: ScheduleName, namespace: JobNamespace = ""
+    ) -> ScheduleTriggered:
         """Start a run of a schedule now.
 
         `overlap` applies: by default, only if no earlier run is unfinished.
         """
-        run_id = await self._schedules.trigger(name, user_of(scope))
+        run_id = await self._schedules.trigger(qualify(namespace, name), user_of(scope))
         set_object(scope, run_id)
         return ScheduleTriggered(run_id)
 

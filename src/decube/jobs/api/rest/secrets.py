@@ -6,7 +6,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import msgspec
 
+from decube.jobs.api.rest.authentication import JobNamespace
 from decube.jobs.api.rest.jobs import JobName
+from decube.jobs.namespaces import qualify
 from decube.serving.rest.parameters import Path
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import Deleted
@@ -68,9 +70,9 @@ class SecretRoutes:
         needs("list", "jobs/secrets", name="name"),
         errors=(404, *STORE_ERRORS),
     )
-    async def list_job_secrets(self, name: JobName) -> SecretList:
+    async def list_job_secrets(self, name: JobName, namespace: JobNamespace = "") -> SecretList:
         """List the secrets of a job, without their values."""
-        job = await self._jobs.get(name)
+        job = await self._jobs.get(qualify(namespace, name))
         present = await self._secrets.names(job.metadata.name)
         secrets = [
             SecretInfo(declared.name, declared.description, declared.name in present)
@@ -85,10 +87,10 @@ class SecretRoutes:
         errors=(404, *STORE_ERRORS),
     )
     async def set_job_secret(
-        self, name: JobName, secret: DeclaredSecret, body: SecretValue
+        self, name: JobName, secret: DeclaredSecret, body: SecretValue, namespace: JobNamespace = ""
     ) -> SecretStored:
         """Set a secret of a job."""
-        job = await self._jobs.get(name)
+        job = await self._jobs.get(qualify(namespace, name))
         await self._secrets.set(job, secret, body.value)
         await self._unblock(job.metadata.name)
         return SecretStored(secret)
@@ -98,9 +100,11 @@ class SecretRoutes:
         needs("delete", "jobs/secrets", name="name"),
         errors=STORE_ERRORS,
     )
-    async def remove_job_secret(self, name: JobName, secret: DeclaredSecret) -> Deleted:
+    async def remove_job_secret(
+        self, name: JobName, secret: DeclaredSecret, namespace: JobNamespace = ""
+    ) -> Deleted:
         """Remove the value of a secret."""
-        return Deleted(await self._secrets.remove(name, secret))
+        return Deleted(await self._secrets.remove(qualify(namespace, name), secret))
 
     @post("/api/v1/job-secrets/encrypt-again", needs("update", "jobs/secrets"), errors=STORE_ERRORS)
     async def encrypt_job_secrets_again(self) -> EncryptedAgain:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.jobs.namespaces import GLOBAL, qualify
 from decube.jobs.runs.types import RunRequest
 from decube.jobs.types import EnvVars, Job, JobSpec, Parameter, SecretName
 from decube.kit.errors import AlreadyExists, Invalid, NotFound
@@ -11,10 +12,7 @@ from decube.model.names import quoted
 from decube.pb.octavius import octavius_pb2 as pb
 
 if TYPE_CHECKING:
-    from decube.jobs.api.local_access import LocalAccess
-    from decube.jobs.definitions.service import DefinitionService
-    from decube.jobs.logs.service import LogService
-    from decube.jobs.runs.service import RunService
+    from decube.jobs.api.services import JobServices
     from decube.serving.part import Caller
 
 LOG_BYTES_MAX: Final = 3 << 20
@@ -25,18 +23,17 @@ _STRING_FIELDS: Final = ("description", "image_name", "author", "contributors", 
 class OctaviusClientCalls:
     """The gRPC handlers for Octavius' CLI."""
 
-    def __init__(
-        self, access: LocalAccess, jobs: DefinitionService, runs: RunService, logs: LogService
-    ) -> None:
-        self._access = access
-        self._jobs = jobs
-        self._runs = runs
-        self._logs = logs
+    def __init__(self, services: JobServices) -> None:
+        self._access = services.access
+        self._authorization = services.authorization
+        self._jobs = services.jobs
+        self._runs = services.runs
+        self._logs = services.logs
 
     async def post(self, request: pb.RequestToPostMetadata, caller: Caller) -> pb.MetadataName:
         """Publish a job."""
         self._access.caller_of(caller)
-        name = request.metadata.name
+        name = qualify(GLOBAL, request.metadata.name)
         try:
             await self._jobs.create(name, _job_spec_from_protobuf(request.metadata), {})
         except AlreadyExists as error:
@@ -70,7 +67,7 @@ class OctaviusClientCalls:
 
     async def logs(self, request: pb.RequestToGetLogs, caller: Caller) -> pb.Log:
         """Return a run's log so far, or only its tail if it exceeds the message size limit."""
-        self._access.caller_of(caller)
+        await self._authorization.authorize_log(self._access.caller_of(caller), request.job_name)
         reader = self._logs.reader
         log = (await reader.select_stored(request.job_name)).id
         size = (await reader.state(log)).size
@@ -88,7 +85,7 @@ class OctaviusClientCalls:
 
     async def _get_job(self, name: str) -> Job:
         try:
-            return await self._jobs.get(name)
+            return await self._jobs.get(qualify(GLOBAL, name))
         except (NotFound, Invalid) as error:
             raise NotFound(f"job with {quoted(name)[1:-1]} name not found") from error
 

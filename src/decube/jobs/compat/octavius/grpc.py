@@ -25,7 +25,7 @@ def octavius_calls(
 
 
 def _client_rpcs(services: JobServices) -> dict[str, GrpcCall]:
-    calls = OctaviusClientCalls(services.access, services.jobs, services.runs, services.logs)
+    calls = OctaviusClientCalls(services)
 
     def call(run: CallWithCaller, verb: Verb, resource: str, name: str = "") -> GrpcCall:
         return GrpcCall(

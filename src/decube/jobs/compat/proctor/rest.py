@@ -23,6 +23,7 @@ from decube.jobs.compat.proctor.messages import (
     with_text_errors,
 )
 from decube.jobs.definitions.validation import may_run
+from decube.jobs.namespaces import GLOBAL, qualify
 from decube.jobs.runs.types import Run, RunRequest
 from decube.jobs.types import JobSpec
 from decube.kit.errors import DecubeError, Invalid, NotFound
@@ -84,7 +85,9 @@ class ProctorRoutes:
         user = self._user_of(scope)
         execution = decode_body(ExecutionRequest, body, "Failed to parse request body from CLI")
         request = RunRequest(
-            job=execution.name, arguments=execution.args, callback_url=execution.callback_url
+            job=qualify(GLOBAL, execution.name),
+            arguments=execution.args,
+            callback_url=execution.callback_url,
         )
         return json_response(CREATED, view(await self._services.runs.queue(user, request)))
 
@@ -115,7 +118,7 @@ class ProctorRoutes:
     @proctor_get("/jobs/logs", needs("get", "runs/log"))
     async def logs(self, scope: Scope) -> ASGIApp:
         """Stream the log of a run over a WebSocket."""
-        self._user_of(scope)
+        user = self._user_of(scope)
         if not is_websocket(scope):
             return text_response(BAD_REQUEST, "WebSocket Initializer Error")
         # `context_id`, in version 1 `job_name`.
@@ -123,6 +126,7 @@ class ProctorRoutes:
         if not (run_id.isascii() and run_id.isdigit()):
             return self._close_socket("No valid execution context id provided when fetching logs")
         try:
+            await self._services.authorization.authorize_log(user, run_id)
             selected = await self._services.logs.reader.select(run_id)
         except (Invalid, NotFound):
             return self._close_socket(f"No execution context found with id {run_id[:20]}")
@@ -166,7 +170,7 @@ class ProctorRoutes:
         jobs = self._services.jobs
         for metadata in decode_body(tuple[ProctorMetadata, ...], body, "malformed request"):
             try:
-                job = await jobs.get(metadata.name)
+                job = await jobs.get(qualify(GLOBAL, metadata.name))
             except NotFound:
                 await jobs.create(metadata.name, metadata.applied_to(JobSpec()), {})
             else:
@@ -184,7 +188,7 @@ class ProctorRoutes:
         self._user_of(scope)
         request = decode_body(SecretsRequest, body, "malformed request")
         values, secrets = request.secrets, self._services.secrets
-        job = await self._services.jobs.get(request.job_name)
+        job = await self._services.jobs.get(qualify(GLOBAL, request.job_name))
         for name, value in values.items():
             await secrets.set(job, name, value)
         for name in await secrets.names(job.metadata.name):

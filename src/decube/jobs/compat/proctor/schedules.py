@@ -24,6 +24,7 @@ from decube.jobs.compat.proctor.messages import (
 )
 from decube.jobs.compat.proctor.rest import NOT_A_NUMBER, proctor_delete, proctor_get, proctor_post
 from decube.jobs.definitions.validation import validate_receivers
+from decube.jobs.namespaces import GLOBAL, qualify
 from decube.jobs.schedules.recurrence import parse_cron
 from decube.jobs.schedules.service import ScheduleChange
 from decube.jobs.types import Job, Notification
@@ -76,7 +77,7 @@ class ProctorScheduleRoutes:
         requested = self._dialect.read(body)
         receivers = _validate_schedule(requested)
         try:
-            job = await self._services.jobs.get(requested.job_name)
+            job = await self._services.jobs.get(qualify(GLOBAL, requested.job_name))
         except (Invalid, NotFound):
             return self._text_response(NOT_FOUND, "Metadata not found")
         arguments = requested.args

@@ -19,6 +19,7 @@ from decube.jobs.runs.dispatch.assigner import RunAssigner
 from decube.jobs.runs.dispatch.labels import LabelPolicy
 from decube.jobs.runs.dispatch.limits import CurrentLimits
 from decube.jobs.runs.dispatch.long_poll import LongPoll
+from decube.jobs.runs.dispatch.matching import grant_for
 from decube.jobs.runs.dispatch.pending_reasons import with_pending_reason
 from decube.jobs.runs.dispatch.queue import RunQueue, cached_row, run_id_of, run_key
 from decube.jobs.runs.dispatch.rollback import RollbackReconciler
@@ -288,7 +289,8 @@ class Dispatcher:
                     assignments = [
                         assignment
                         for assignment in await self.assigner.unacknowledged(request.session)
-                        if assignment.task.requires.items() <= poll.labels.items()
+                        if (assignment.task.requires | grant_for(assignment.job)).items()
+                        <= poll.labels.items()
                     ]
                     await self.queue.wait_until_requeued()
                     if free > len(assignments) and not poll.is_ended:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.jobs.definitions.steps import EXECUTOR_VARIABLE, STEP_VARIABLE, WORKFLOW_VARIABLE
+from decube.jobs.namespaces import short_name
 from decube.kit.errors import NotFound, Unavailable
 
 if TYPE_CHECKING:
@@ -53,8 +54,8 @@ class EnvironmentBuilder:
             variables = context | variables
         return variables | {
             "EXECUTION_ID": run.metadata.name,
-            "JOB_NAME": spec.job,
-            "EXECUTION_NAME": f"{spec.job}-{run.metadata.name}",
+            "JOB_NAME": short_name(spec.job),
+            "EXECUTION_NAME": f"{short_name(spec.job)}-{run.metadata.name}",
             "USER_EMAIL": spec.user,
             "IMAGE_TAG": image_tag(spec.task.image_name),
         }

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.access.executor_labels import RESERVED_LABELS, reservation_key
+from decube.jobs.namespaces import GRANT_PREFIX
 from decube.kit.errors import Denied
 from decube.objects.cache import Cache
 from decube.store.types import KeyRange
@@ -26,10 +27,17 @@ class LabelPolicy:
         self.is_enforced: Callable[[], bool] = lambda: True
 
     def admitted(self, claimed: Mapping[str, str], granted: ExecutorLabels) -> dict[str, str]:
-        """Return the granted labels, and the claimed ones that are not reserved."""
-        if not (len(self.cache) and self.is_enforced()):
+        """Return the granted labels, and the claimed ones that are not reserved.
+
+        The labels that grant a namespace are always reserved.
+        """
+        if not self.is_enforced():
             return {**claimed, **dict(granted)}
-        free = (label for label in claimed.items() if not self.cache.get(reservation_key(*label)))
+        free = (
+            (key, value)
+            for key, value in claimed.items()
+            if not key.startswith(GRANT_PREFIX) and not self.cache.get(reservation_key(key, value))
+        )
         return dict((*free, *granted))
 
     def authorize(self, name: str, claimed: Mapping[str, str], granted: ExecutorLabels) -> None:

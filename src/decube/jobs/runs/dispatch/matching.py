@@ -8,11 +8,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.jobs.namespaces import GRANT_PREFIX, namespace_of
 from decube.jobs.protocol import FILES_FEATURE, OUTPUTS_FEATURE
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
+    from decube.jobs.runs.dispatch.summary import RunSpecSummary
+    from decube.jobs.runs.types import RunSpec
     from decube.jobs.types import InputFile, Task
 
 _NAME_KEY: Final = " name"
@@ -37,17 +40,35 @@ def required_labels(
     return required
 
 
+def labels_required_by(spec: RunSpec | RunSpecSummary) -> dict[str, str]:
+    """Return the labels that an executor must offer to get a run."""
+    return required_labels(spec.task.requires, spec.executor, spec.features) | grant_for(spec.job)
+
+
+def grant_for(job: str) -> dict[str, str]:
+    """Return the label of the executors that may serve a job's namespace; none for a global job."""
+    return {GRANT_PREFIX + namespace: "true"} if (namespace := namespace_of(job)) else {}
+
+
 def no_executor_reason(
     required: Mapping[str, str], executors: Mapping[str, Mapping[str, str]]
 ) -> str:
     """Return why none of the executors, by name, offers the required labels, or "" if one does."""
     if (name := required.get(_NAME_KEY)) and name not in executors:
         return f"executor {name} is not connected"
-    candidates = [executors[name]] if name else executors.values()
+    candidates = [executors[name]] if name else list(executors.values())
     if any(required.items() <= offered.items() for offered in candidates):
         return ""
     if not candidates:
         return "no executor is connected: start one with `decube executor start`"
+    for key in (key for key in required if key.startswith(GRANT_PREFIX)):
+        candidates = [offered for offered in candidates if offered.get(key) == "true"]
+        if not candidates:
+            return (
+                f"no connected executor serves the namespace {key.removeprefix(GRANT_PREFIX)}: an "
+                f"administrator grants it with `decube access tokens create --executor NAME "
+                f"--label {key}=true`"
+            )
     labels = {key: value for key, value in required.items() if not key.startswith(" ")}
     if not any(labels.items() <= offered.items() for offered in candidates):
         missing = ", ".join(f"{key}={value}" for key, value in sorted(labels.items()))

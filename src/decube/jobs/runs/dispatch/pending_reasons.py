@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from decube.jobs.runs.dispatch.matching import required_labels
+from decube.jobs.runs.dispatch.matching import labels_required_by
 from decube.model.timestamps import rfc3339, rfc3339_micro
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ def with_pending_reason(
         reason = "; ".join(filter(None, (status.reason, f"it tries again at {retry_at}")))
         return replace(run, status=replace(status, reason=reason))
     spec = run.spec
-    required = required_labels(spec.task.requires, spec.executor, spec.features)
+    required = labels_required_by(spec)
     reason = "" if spec.is_workflow else no_executor_reason(required)
     reason = reason or (_full_limit_reason(*full_limit) if full_limit else "")
     return replace(run, status=replace(status, reason=reason)) if reason else run

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.jobs.runs.dispatch.fair_queue import FairQueue, QueuePosition, RunConstraints
 from decube.jobs.runs.dispatch.limits import job_limit_without_slot, job_name_of, limit_of_slot
 from decube.jobs.runs.dispatch.long_poll import LongPoll, LongPolls
-from decube.jobs.runs.dispatch.matching import required_labels
+from decube.jobs.runs.dispatch.matching import labels_required_by
 from decube.jobs.runs.storage import RUNS
 from decube.kit.errors import Compacted
 from decube.kit.tasks import cooperative_batches, wait_at_most
@@ -296,7 +296,7 @@ class RunQueue:
         if status.not_before and status.not_before > rfc3339_micro(self._clock.now()):
             self._delay_run(status.not_before, run_id)
             return
-        required = required_labels(spec.task.requires, spec.executor, spec.features)
+        required = labels_required_by(spec)
         labels = tuple(sorted(required.items()))
         constraints = RunConstraints(labels, tuple(sorted(self.limits.of(entry).items())))
         position = QueuePosition(constraints, spec.priority, spec.user)

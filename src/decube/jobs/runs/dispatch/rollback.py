@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 from msgspec.structs import replace
 
-from decube.jobs.runs.dispatch.matching import required_labels
+from decube.jobs.runs.dispatch.matching import grant_for, required_labels
 from decube.jobs.runs.dispatch.queue import RunClaim, RunQueue
 from decube.jobs.runs.dispatch.sessions import offered_labels
 from decube.jobs.runs.ids import created_at, validate_run_id
@@ -107,10 +107,17 @@ class RollbackReconciler:
             run = runs.get(Name(entry.run))
             return not isinstance(run, Run) or _may_have(executor, run, entry.attempt)
 
+        offered = offered_labels(executor).items()
+
         return replace(
             registration,
             resumed=tuple(filter(is_own, registration.resumed)),
             results=tuple(filter(is_own, registration.results)),
+            jobs={
+                run: job
+                for run, job in registration.jobs.items()
+                if grant_for(job).items() <= offered
+            },
         )
 
     async def _restore_all_artifacts(self, registration: Registration) -> None:
@@ -173,5 +180,5 @@ def _may_have(executor: Executor, run: Run, attempt: int) -> bool:
     spec, status = run.spec, run.status
     if status.executor and attempt == status.attempt:
         return status.executor == executor.metadata.name
-    required = required_labels(spec.task.requires, spec.executor, ())
+    required = required_labels(spec.task.requires, spec.executor, ()) | grant_for(spec.job)
     return not spec.is_workflow and required.items() <= offered_labels(executor).items()

@@ -22,7 +22,9 @@ class _TaskSummary(msgspec.Struct, frozen=True, gc=False):
     requires: dict[str, str] = {}
 
 
-class _RunSpecSummary(msgspec.Struct, frozen=True, gc=False):
+class RunSpecSummary(msgspec.Struct, frozen=True, gc=False):
+    """The fields of a run's spec that dispatch depends on."""
+
     job: str = ""
     user: str = ""
     schedule: str = ""
@@ -58,7 +60,7 @@ class _RunStatusSummary(msgspec.Struct, frozen=True, gc=False):
 class RunSummary(msgspec.Struct, frozen=True, gc=False):
     """The fields of a run that dispatch depends on."""
 
-    spec: _RunSpecSummary = _RunSpecSummary()
+    spec: RunSpecSummary = RunSpecSummary()
     status: _RunStatusSummary = _RunStatusSummary()
 
 

@@ -1,0 +1,114 @@
+"""Decides against which namespace and name a request about jobs is authorized, for all APIs.
+
+A request without a namespace is authorized cluster-wide, so a RoleBinding never reaches a global
+job. A request for a run is authorized in the namespace of that run. A rule with `resourceNames`
+applies to a run if it has the run's id, or the name of its job.
+
+A user who may not see a run gets the denial for an unknown id, which names no namespace and no job.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from decube.access.permissions import Attributes, Permission
+from decube.access.users import ADMINISTRATORS
+from decube.jobs.namespaces import namespace_of, short_name
+from decube.jobs.runs.dispatch.queue import run_key
+from decube.jobs.runs.ids import is_run_id
+from decube.kit.errors import Corrupt, Denied, NotFound, Unauthenticated
+from decube.model.names import ALL_NAMESPACES
+
+if TYPE_CHECKING:
+    from decube.access.guard import Guard
+    from decube.access.users import User
+    from decube.jobs.definitions.catalog import JobCatalog
+    from decube.jobs.runs.dispatch.summary import RunSummary
+    from decube.jobs.runs.storage import RunStorage
+    from decube.jobs.runs.types import Run
+    from decube.objects.cache import Cache
+
+_GET_RUNS: Final = Permission("get", "runs")
+
+
+class JobAuthorization:
+    """Finds the attributes that the REST and gRPC servers then check, and record for audit."""
+
+    def __init__(
+        self, guard: Guard, storage: RunStorage, runs: Cache[RunSummary], catalog: JobCatalog
+    ) -> None:
+        self._guard = guard
+        self._storage = storage
+        self._runs = runs
+        self._catalog = catalog
+
+    @staticmethod
+    def in_namespace(declared: Attributes, namespace: str) -> Attributes:
+        """Return the attributes of a request that names its namespace. `*` is cluster-wide."""
+        scope = "" if namespace == ALL_NAMESPACES else namespace
+        return Attributes(declared.permission, scope, declared.name)
+
+    def may_depend_on_job(self, user: User, action: Attributes) -> bool:
+        """Return whether a role for single jobs could allow what is denied for all."""
+        guard = self._guard
+        return not self._allows(user, action) and guard.allows_any_object(user, action.permission)
+
+    def for_job(self, user: User, action: Attributes, job: str) -> Attributes:
+        """Return the attributes of a request that concerns only the runs of one job."""
+        of_job = Attributes(action.permission, action.namespace, short_name(job))
+        is_needed = job and not self._allows(user, action) and self._allows(user, of_job)
+        return of_job if is_needed else action
+
+    async def for_run(self, user: User, declared: Attributes, run_id: str) -> Attributes:
+        """Return the attributes of a request for a run, or for the steps below it."""
+        if not self._guard.is_on or not self._guard.allows_any_object(user, declared.permission):
+            return declared
+        job = await self._job_of(run_id)
+        action = self.for_job(user, self.in_namespace(declared, namespace_of(job)), job)
+        reading = self.for_job(user, Attributes(_GET_RUNS, namespace_of(job), run_id), job)
+        return action if self._allows(user, action) or self._allows(user, reading) else declared
+
+    async def authorize_read(self, user: User, resource: str, run_id: str) -> None:
+        """Check that a user may read a run, or its subresource. Raises `Denied`."""
+        declared = Attributes(Permission("get", resource), name=run_id)
+        self._guard.check(user, await self.for_run(user, declared, run_id))
+
+    async def authorize_log(self, user: User, run_id: str) -> None:
+        """Raise `Denied` if a run's log is restricted to groups that the user is not in.
+
+        The job's current restriction applies. Without one, that of the run's start still does.
+        """
+        if ADMINISTRATORS in user.groups or not is_run_id(run_id):
+            return
+        run = await self._storage.get(run_id)
+        groups = await self._current_log_groups(run) or run.spec.log_groups
+        if groups and set(groups).isdisjoint(user.groups):
+            raise Denied(
+                f"{user.name} may not read the logs of job {run.spec.job}: only members of "
+                f"{', '.join(groups)} may",
+                user=user.name,
+            )
+
+    async def _current_log_groups(self, run: Run) -> tuple[str, ...]:
+        with suppress(NotFound):
+            if run.spec.job:
+                return (await self._catalog.get(run.spec.job)).spec.log_groups
+        return ()
+
+    async def _job_of(self, run_id: str) -> str:
+        """Return the job of a run, which never changes; "" if the run is unknown."""
+        if not is_run_id(run_id):
+            return ""
+        if (entry := self._runs.get(run_key(run_id))) is not None:
+            return entry.view.spec.job
+        with suppress(NotFound, Corrupt):
+            return (await self._storage.get(run_id)).spec.job
+        return ""
+
+    def _allows(self, user: User, action: Attributes) -> bool:
+        try:
+            self._guard.check(user, action)
+        except (Denied, Unauthenticated):
+            return False
+        return True
