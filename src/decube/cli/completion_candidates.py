@@ -17,9 +17,8 @@ from decube.cli.command_list import SUMMARIES, app
 from decube.cli.orchestrator import OBJECT_COMMANDS, POD_COMMANDS
 from decube.cli.parsing.completion import declared_candidates
 from decube.cli.server_selection import open_client
-from decube.client.local_token import with_local_token
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
-from decube.client.routes import ACCESS, JOBS, LEASES, PODS, SNAPSHOTS
+from decube.client.routes import ACCESS, LEASES, PODS, SNAPSHOTS
 from decube.client.tls import ClientTls
 from decube.kit.errors import DecubeError, NotFound
 from decube.kit.text import expand_home
@@ -42,6 +41,7 @@ FLAGS: Final = frozenset(
         *("--follow", "--previous", "-p", "--timestamps", "--prefix", "--all-containers"),
         *("--all-pods", "--stdin", "-i", "--tty", "-t", "-it", "-ti"),
         *("--status", "--dependents", "--exact"),
+        *("--long", "--mine", "--in-doubt", "--from-failed"),
     }
 )
 """The boolean options of the commands below. All other options take a value."""
@@ -53,12 +53,6 @@ COMMANDS: Final[dict[tuple[str, ...], int]] = {
     ("pods", "get"): _ONE,
     ("pods", "update"): _ONE,
     ("pods", "delete"): _MANY,
-    ("jobs", "describe"): _ONE,
-    ("jobs", "delete"): _MANY,
-    ("jobs", "template"): _ONE,
-    ("jobs", "secrets", "list"): _ONE,
-    ("jobs", "secrets", "set"): _ONE,
-    ("jobs", "secrets", "remove"): _ONE,
     ("leases", "get"): _ONE,
     ("leases", "renew"): _ONE,
     ("leases", "delete"): _MANY,
@@ -156,17 +150,16 @@ def completion_candidates(words: Sequence[str]) -> Iterator[tuple[str, str]]:
     if line.arguments and line.arguments[0] in OBJECT_COMMANDS:
         yield from _object_candidates(line)
         return
+    if line.arguments[:1] == ["jobs"]:
+        from decube.cli.jobs.completion import job_candidates
+
+        yield from job_candidates(line)
+        return
     if line.option == "--namespace":
         namespaces = {pod["namespace"] for pod in _list_rest_objects(line.client(), PODS, "*")}
         yield from ((name, "") for name in sorted(namespaces) if name.startswith(line.current))
         return
-    if line.option == "--job-name":
-        yield from (
-            job for job in _name_candidates("jobs", line) if job[0].startswith(line.current)
-        )
-        return
-    depth = 3 if tuple(line.arguments[:3]) in COMMANDS else 2
-    command, names = tuple(line.arguments[:depth]), line.arguments[depth:]
+    command, names = tuple(line.arguments[:2]), line.arguments[2:]
     if command == ("cluster", "restore") and line.option == "--snapshot":
         for backup in _cluster_manager_client(line).call("GET", "/snapshots"):
             if backup["id"].startswith(line.current):
@@ -201,8 +194,9 @@ def _name_candidates(noun: str, line: CommandLine) -> Iterator[tuple[str, str]]:
         # Roles with a colon only exist to be aggregated into the built-in ones.
         yield from ((name, "") for name in names if ":" not in name)
         return
-    if noun in ("pods", "jobs"):
-        yield from _pod_or_job_names(noun, line, client)
+    if noun == "pods":
+        for pod in _list_rest_objects(client, PODS, line.options.get("--namespace", "default")):
+            yield pod["name"], pod["status"]
         return
     objects = _list_rest_objects(client, LEASES if noun == "leases" else SNAPSHOTS)
     for obj in objects:
@@ -210,17 +204,6 @@ def _name_candidates(noun: str, line: CommandLine) -> Iterator[tuple[str, str]]:
     names = [obj["name"] for obj in objects if obj["name"]]
     if line.current:  # without a prefix, ids alone are enough
         yield from ((name, "") for name in dict.fromkeys(names) if names.count(name) == 1)
-
-
-def _pod_or_job_names(
-    noun: str, line: CommandLine, client: RestClient
-) -> Iterator[tuple[str, str]]:
-    if noun == "jobs":
-        for job in _list_rest_objects(with_local_token(client), JOBS):
-            yield job["name"], job["description"].partition("\n")[0]
-        return
-    for pod in _list_rest_objects(client, PODS, line.options.get("--namespace", "default")):
-        yield pod["name"], pod["status"]
 
 
 def _list_rest_objects(client: RestClient, route: str, namespace: str = "") -> list[dict[str, Any]]:

@@ -409,7 +409,8 @@ class RestClient:
 
     def _send_request(self, connection: BlockingConnection, request: _Request) -> BlockingResponse:
         method, path, query, body, _ = request
-        target = self._base + path + ("?" + urlencode(query) if query else "")
+        separator = "&" if "?" in path else "?"
+        target = self._base + path + (separator + urlencode(query) if query else "")
         headers = {"Authorization": f"Bearer {self.token}"} if self.token else {}
         headers |= {**self._headers, **request.headers}
         may_warn = self.token and not (self._context or self._socket)

@@ -245,7 +245,13 @@ class JobsPart(Part):
             "executors": problems.of_executors,
         }
         return tuple(
-            ProblemSource(name=name, find=find, permission=Permission("list", name), admits=admits)
+            ProblemSource(
+                name=name,
+                find=find,
+                permission=Permission("list", name),
+                admits=admits,
+                is_namespaced=name != "executors",
+            )
             for name, find in sources.items()
         )
 

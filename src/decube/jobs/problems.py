@@ -11,6 +11,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from decube.jobs.namespaces import namespace_of, qualify, short_name
 from decube.jobs.notifications.failures import DeliveryFailure, list_failures
 from decube.jobs.runs.dispatch.matching import labels_required_by
 from decube.jobs.runs.history import RunQuery
@@ -102,7 +103,7 @@ class JobProblems:
         if not any(run.spec.schedule and not run.status.started_at for run in runs):
             return runs
         missed = find_missed_schedules(await self._all_schedules(), self._clock.now())
-        reported = {problem.name for problem in missed}
+        reported = {qualify(problem.namespace, problem.name) for problem in missed}
         return [run for run in runs if run.status.started_at or run.spec.schedule not in reported]
 
     async def _recent_runs(self, state: str, now: datetime) -> list[Run]:
@@ -146,7 +147,8 @@ def find_missed_schedules(schedules: Iterable[Schedule], now: datetime) -> Itera
             yield Problem(
                 kind="Schedule",
                 resource="schedules",
-                name=name,
+                name=short_name(name),
+                namespace=namespace_of(name),
                 severity="error" if is_last else "warning",
                 reason="Missed",
                 message=f"{status.missed_count} missed, most recently: {status.last_missed_reason}",
@@ -165,7 +167,8 @@ def find_orphaned_schedules(
             yield Problem(
                 kind="Schedule",
                 resource="schedules",
-                name=name,
+                name=short_name(name),
+                namespace=namespace_of(name),
                 severity="warning",
                 reason="OwnerDenied",
                 message=f"still runs {spec.job} as {spec.owner.name}, who may not create runs",
@@ -233,7 +236,8 @@ def _delivery_problem(failure: DeliveryFailure) -> Problem:
         kind="Run",
         resource="runs",
         name=failure.run,
-        title=failure.job,
+        namespace=namespace_of(failure.job),
+        title=short_name(failure.job),
         severity="warning",
         reason="NotificationFailed",
         message=f"its {failure.type} notification {outcome}: {failure.reason}",
@@ -243,7 +247,14 @@ def _delivery_problem(failure: DeliveryFailure) -> Problem:
 
 
 def _problem_of(run: Run) -> partial[Problem]:
-    return partial(Problem, kind="Run", resource="runs", name=run.metadata.name, title=run.spec.job)
+    return partial(
+        Problem,
+        kind="Run",
+        resource="runs",
+        name=run.metadata.name,
+        namespace=namespace_of(run.spec.job),
+        title=short_name(run.spec.job),
+    )
 
 
 def _is_recent(timestamp: str, now: datetime) -> bool:

@@ -19,7 +19,8 @@ class ProblemSource:
 
     `find` only reads, works on every server whether it leads or not, and raises if it cannot tell.
     It is called at most once in `interval_s`, and only while somebody asks. A user needs
-    `permission` to see the result, and must pass `admits` while access control is off.
+    `permission` to see the result, and must pass `admits` while access control is off. If it
+    `is_namespaced`, that permission in a namespace shows the problems of that namespace.
     """
 
     name: str
@@ -27,6 +28,7 @@ class ProblemSource:
     permission: Permission
     admits: Callable[[User], bool] = lambda _user: True
     interval_s: float = 1.0
+    is_namespaced: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

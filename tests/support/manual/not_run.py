@@ -52,6 +52,7 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "apt-get install": "it installs packages",
         "decube executor start --runtime kubernetes": "it needs the reader's Kubernetes cluster",
     },
+    "job-teams.md": {"": "it needs several users; see tests/integration/jobs/test_namespaces.py"},
     "jobs.md": {"decube jobs runs --state in_doubt": "its commands are alternatives for one run"},
     "nodes.md": {
         "kubectl get csinodes": "see tests/integration/containers/test_csi_programs.py",

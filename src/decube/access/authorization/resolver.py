@@ -171,6 +171,8 @@ def denial(resolver: RuleResolver, user: User, action: Attributes) -> Denied:
         # The id of a run determines its namespace.
         is_namespaced = resource in _NAMESPACED or (resource == "runs" and not action.name)
         choice = f": use `--namespace {namespaces[0]}`, or" if is_namespaced else ", but"
+        if resource.startswith("runs") and action.name and not action.namespace:
+            choice = ", where there is no such run; for all runs,"
         hint = (
             f"{display_name(user)} has such a role only in {', '.join(namespaces)}{choice} {hint}"
         )

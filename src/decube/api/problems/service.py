@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from msgspec.structs import replace
@@ -90,7 +90,7 @@ class Problems:
         found = [
             (source.name, problem)
             for source, problems in zip(visible, results, strict=True)
-            for problem in filter(query.matches, problems)
+            for problem in self._readable(user, source, filter(query.matches, problems))
         ]
         found.sort(key=lambda entry: entry[1].severity != "error")
         errors = sum(problem.severity == "error" for _, problem in found)
@@ -139,8 +139,20 @@ class Problems:
     def _may_read(self, user: User, source: AnyProblemSource) -> bool:
         if isinstance(source, PerUserProblemSource):
             return user != ANONYMOUS
+        is_partly = source.is_namespaced and self._guard.allows_any_object(user, source.permission)
+        return (is_partly or self._allows(user, source, "")) and source.admits(user)
+
+    def _readable(
+        self, user: User, source: AnyProblemSource, problems: Iterable[Problem]
+    ) -> Iterable[Problem]:
+        if isinstance(source, PerUserProblemSource) or not source.is_namespaced:
+            return problems
+        allows = cache(partial(self._allows, user, source))
+        return (problem for problem in problems if allows(problem.namespace))
+
+    def _allows(self, user: User, source: ProblemSource, namespace: str) -> bool:
         try:
-            self._guard.check(user, Attributes(source.permission))
+            self._guard.check(user, Attributes(source.permission, namespace))
         except (Denied, Unauthenticated):
             return False
-        return source.admits(user)
+        return True

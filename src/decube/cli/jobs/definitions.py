@@ -11,9 +11,14 @@ from typing import Annotated, Final, Literal
 from cyclopts import Parameter
 
 from decube.cli.jobs.client import job_client
-from decube.cli.jobs.job_files import JobFile, read_jobs
+from decube.cli.jobs.job_files import JobFile, JobFromFile, read_jobs
+from decube.cli.jobs.namespaces import (
+    AllNamespaces,
+    JobServer,
+    namespace_query,
+)
 from decube.cli.jobs.output import JOB, format_value
-from decube.cli.options import Output, Server
+from decube.cli.options import Output
 from decube.cli.other_meanings import report_empty_list
 from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.resources import Object, read_all_pages
@@ -30,15 +35,16 @@ from decube.kit.errors import (
     NotFound,
     system_reason,
 )
+from decube.model.qualified_names import beside, namespace_of
 
 _STEP_COLUMNS: Final = Columns(("Step", "Needs", "When", "Does"), required=3, free_text="Does")
 _NOT_IN_DETAILS: Final = (
-    *("name", "description", "image_name", "command", "env_vars", "steps"),
+    *("name", "namespace", "description", "image_name", "command", "env_vars", "steps"),
     *("created_at", "updated_at", "resource_version", "uid", "generation"),
 )
 
 
-def create(*, job_path: JobFile, server: Server = Server(), output: Output = "table") -> int:
+def create(*, job_path: JobFile, server: JobServer = JobServer(), output: Output = "table") -> int:
     """Publish the jobs of a file. Exit code 4 if one exists.
 
     The file is Octavius' metadata.json, or the same as YAML. A job has a `command`,
@@ -49,13 +55,14 @@ def create(*, job_path: JobFile, server: Server = Server(), output: Output = "ta
 
         decube jobs create --job-path metadata.json
         decube jobs create -f hello.yaml
+        decube jobs create -f deploy.yaml --namespace shop
     """
     if output == "table":
         print_line("Creating a new job.")
     return _create_or_update_jobs(job_path, "created", server, output)
 
 
-def update(*, job_path: JobFile, server: Server = Server(), output: Output = "table") -> int:
+def update(*, job_path: JobFile, server: JobServer = JobServer(), output: Output = "table") -> int:
     """Replace the definitions of jobs by those of a file. Exit code 3 if one does not exist.
 
     Fields that are not in the file get their defaults. Runs that exist keep the old
@@ -71,16 +78,16 @@ def update(*, job_path: JobFile, server: Server = Server(), output: Output = "ta
 
 
 def _create_or_update_jobs(
-    file: JobFile, verb: Literal["created", "updated"], server: Server, output: OutputFormat
+    file: JobFile, verb: Literal["created", "updated"], server: JobServer, output: OutputFormat
 ) -> int:
     """Create or update each job of a file. A failure does not stop the remaining jobs."""
-    jobs = read_jobs(file)
+    jobs = [job.in_namespace(server.namespace) for job in read_jobs(file)]
     client = job_client(server)
     codes = []
     for job in jobs:
         try:
             with job.prefix_errors_with_source():
-                stored = _send_job_definition(client, job.job, verb)
+                stored = _send_job_definition(client, job, verb)
         except AlreadyExists as error:
             report(error.message, "`decube jobs update` replaces its definition")
             codes.append(exit_code_for_error(error))
@@ -97,12 +104,12 @@ def _create_or_update_jobs(
 
 
 def _send_job_definition(
-    client: RestClient, job: Object, verb: Literal["created", "updated"]
+    client: RestClient, job: JobFromFile, verb: Literal["created", "updated"]
 ) -> Object:
     if verb == "created":
-        response = client.call("POST", JOBS, body=job)
+        response = client.call("POST", JOB.route_for(job.name), body=job.job)
     else:
-        response = client.call("PUT", JOB.path(job["name"]), body=job)
+        response = client.call("PUT", JOB.path(job.name), body=job.job)
     return stored_job_of(response)
 
 
@@ -114,13 +121,14 @@ def stored_job_of(response: Object) -> Object:
     return stored
 
 
-def _names_by_used_job(client: RestClient, path: str) -> dict[str, list[str]]:
+def _names_by_used_job(client: RestClient, path: str, namespaces: set[str]) -> dict[str, list[str]]:
     """Return the schedules, triggers or workflows that name each job, if they can be listed."""
     names: dict[str, list[str]] = {}
     with suppress(DecubeError):  # The user may not list them, or an older server has no triggers.
-        for item in read_all_pages(client, path, {}).items:
+        listings = (read_all_pages(client, path, namespace_query(name)) for name in namespaces)
+        for item in (item for listing in listings for item in listing.items):
             for job in {part.get("job", "") for part in item.get("steps") or [item]}:
-                names.setdefault(job, []).append(item["name"])
+                names.setdefault(beside(item["name"], job), []).append(item["name"])
     return names
 
 
@@ -129,7 +137,7 @@ def delete(
     ignore_not_found: Annotated[
         bool, Parameter(negative=(), help="Succeed also if a job does not exist.")
     ] = False,
-    server: Server = Server(),
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> None:
     """Delete jobs with their secrets. Exit code 3 if one does not exist.
@@ -141,7 +149,7 @@ def delete(
 
         decube jobs delete hello
     """
-    identities, client = JOB.parse_all(names), job_client(server)
+    identities, client = JOB.parse_all(names, server.namespace), job_client(server)
     deleted: list[str] = []
 
     def delete_one(name: str) -> bool:
@@ -167,7 +175,7 @@ def warn_about_users_of_deleted_jobs(client: RestClient, jobs: list[str]) -> Non
             "they cannot start until you publish the job again, or change their steps",
         ),
     ):
-        names_by_job = _names_by_used_job(client, path)
+        names_by_job = _names_by_used_job(client, path, set(map(namespace_of, jobs)))
         for job in jobs:
             if names := names_by_job.get(job):
                 message = f"job {job} is deleted, but {relation}: {', '.join(names)}"
@@ -182,10 +190,11 @@ def list_jobs(
     selector: Annotated[
         str, Parameter(help="By label: team=web,tier in (a,b),!old."), ALLOW_EMPTY
     ] = "",
-    server: Server = Server(),
+    all_namespaces: AllNamespaces = False,
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> None:
-    """List the names of all jobs.
+    """List the names of the global jobs, or of those in a namespace.
 
     For Kubernetes' Jobs, use `decube get jobs`.
 
@@ -193,10 +202,12 @@ def list_jobs(
 
         decube jobs list
         decube jobs list --long --selector team=web
+        decube jobs list --namespace shop
     """
     query = {"label_selector": selector} if selector else {}
+    query |= server.list_query(all_namespaces=all_namespaces)
     listing = read_all_pages(job_client(server), JOBS, query)
-    if output == "table" and not (listing.items or listing.unreadable or selector):
+    if output == "table" and not (listing.items or listing.unreadable or query):
         report_empty_list("published jobs", "jobs list")
     if output != "table" or long or listing.unreadable:
         JOB.print_listing(listing, output)
@@ -212,7 +223,7 @@ def describe(
     /,
     *,
     job_name: Annotated[str, Parameter(help="The name, as for Octavius.")] = "",
-    server: Server = Server(),
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> None:
     """Show a job, its settings and its parameters. Exit code 3 if it does not exist.
@@ -224,7 +235,9 @@ def describe(
     """
     if bool(name) == bool(job_name):
         raise Invalid("name one job: `decube jobs describe NAME`", field="job_name")
-    response = job_client(server).call("GET", JOB.path(name or job_name))
+    response = job_client(server).call(
+        "GET", JOB.path(JOB.parse(name or job_name, server.namespace))
+    )
     if output != "table":
         JOB.print_item(response["job"], output)
         return
@@ -314,7 +327,7 @@ def template(
     ] = None,
     /,
     *,
-    server: Server = Server(),
+    server: JobServer = JobServer(),
 ) -> None:
     """Write a YAML file with the parameters of a job, to fill in. Exit code 4 if it exists.
 
@@ -324,7 +337,7 @@ def template(
 
         decube jobs template hello hello-values.yaml
     """
-    job = job_client(server).call("GET", JOB.path(name))["job"]
+    job = job_client(server).call("GET", JOB.path(JOB.parse(name, server.namespace)))["job"]
     text = "".join(f"{line}\n" for line in _parameter_template_lines(job))
     if file is None:
         sys.stdout.write(text)

@@ -12,10 +12,14 @@ from cyclopts import Parameter
 from decube.cli.jobs.arguments import parse_argument_lists, parse_arguments, read_argument_file
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.logs import follow_to_end
+from decube.cli.jobs.namespaces import (
+    JobServer,
+    in_namespace_of,
+)
 from decube.cli.jobs.output import JOB
 from decube.cli.jobs.runs import RUN, exit_code_for_run, report_failure
 from decube.cli.jobs.steps import follow_workflow
-from decube.cli.options import Output, Server
+from decube.cli.options import Output
 from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.resources import Object
 from decube.cli.terminal.errors import report, report_error
@@ -65,7 +69,7 @@ def run(
         ALLOW_EMPTY,
     ] = "",
     callback_url: Annotated[str, Parameter(help="This URL gets the result."), ALLOW_EMPTY] = "",
-    server: Server = Server(),
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> int:
     """Run a job with parameters, and print the id of the run.
@@ -80,10 +84,11 @@ def run(
     For example:
 
         decube jobs run hello name=Ann
+        decube jobs run -n shop deploy version=2
         decube jobs run backup -f parameters.yaml --wait
         decube jobs run import --upload orders=orders.csv
     """
-    client, job = job_client(server), JOB.parse(job)
+    client, job = job_client(server), JOB.parse(job, server.namespace)
     body = {
         "job": job,
         "arguments": _collect_arguments(client, job, file, arguments, upload),
@@ -91,7 +96,7 @@ def run(
         "idempotency_key": idempotency_key,
         "callback_url": callback_url,
     }
-    queued = client.call("POST", RUNS, body=body)["run"]
+    queued = client.call("POST", in_namespace_of(job, RUNS), body=body)["run"]
     if not wait:
         if output == "table":
             print_line(queued["id"])
@@ -115,7 +120,7 @@ def execute(
         Parameter(negative=(), help="Parameters as NAME=VALUE,NAME=VALUE; can be repeated."),
         ALLOW_EMPTY,
     ] = (),
-    server: Server = Server(),
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> None:
     """Run a job, with the options and output of Octavius.
@@ -130,8 +135,9 @@ def execute(
     arguments = parse_argument_lists(args)
     if output == "table":
         report(f"Job {job_name} is being added to pending list")
-    body = {"job": JOB.parse(job_name), "arguments": arguments}
-    queued = client.call("POST", RUNS, body=body)["run"]
+    job = JOB.parse(job_name, server.namespace)
+    body = {"job": job, "arguments": arguments}
+    queued = client.call("POST", in_namespace_of(job, RUNS), body=body)["run"]
     if output != "table":
         RUN.print_item(queued, output)
         return

@@ -11,9 +11,13 @@ from cyclopts import Parameter
 
 from decube.cli.jobs.arguments import parse_arguments
 from decube.cli.jobs.client import job_client
+from decube.cli.jobs.namespaces import (
+    JobServer,
+    in_namespace_of,
+)
 from decube.cli.jobs.output import JOB
 from decube.cli.jobs.runs import RUN
-from decube.cli.options import Output, Server
+from decube.cli.options import Output
 from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.resources import Object
 from decube.cli.terminal.errors import report, translate_file_error
@@ -26,7 +30,7 @@ from decube.kit.text import expand_home
 _CHUNK_BYTES: Final = 1 << 20
 
 
-def files(run: str, /, *, server: Server = Server(), output: Output = "table") -> None:
+def files(run: str, /, *, server: JobServer = JobServer(), output: Output = "table") -> None:
     """List the result files of a run, or of all steps of a workflow.
 
     For example:
@@ -55,7 +59,7 @@ def download(
         ALLOW_EMPTY,
     ] = Path(),
     force: Annotated[bool, Parameter(negative=(), help="Replace files that exist.")] = False,
-    server: Server = Server(),
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> None:
     """Download the result files of a run: all, or those with these names.
@@ -166,7 +170,7 @@ def upload_files(client: RestClient, job: str, words: Sequence[str]) -> dict[str
         try:
             # A shell does not expand `~` after `--upload=NAME=`.
             with expand_home(Path(path)).open("rb") as file:
-                arguments[name] = _upload_file(client, file)
+                arguments[name] = _upload_file(client, job, file)
         except OSError as error:
             raise Invalid(f"cannot read {path}: {system_reason(error)}", field=name) from error
     return arguments
@@ -185,20 +189,21 @@ def _require_file_parameters(client: RestClient, job: str, names: Sequence[str])
             )
 
 
-def _upload_file(client: RestClient, file: BinaryIO) -> str:
+def _upload_file(client: RestClient, job: str, file: BinaryIO) -> str:
     if not file.seekable():  # a pipe: the digest must be known before the upload
         import shutil
         import tempfile
 
         with tempfile.TemporaryFile() as copy:
             shutil.copyfileobj(file, copy)
-            return _upload_file(client, copy)
+            return _upload_file(client, job, copy)
     digest = hashlib.sha256()
     for chunk in _read_chunks(file):
         digest.update(chunk)
     size = file.tell()
     upload = Upload(_read_chunks(file), size, "application/octet-stream")
-    return str(client.upload(f"/api/v1/uploads/{digest.hexdigest()}/content", upload)["argument"])
+    path = in_namespace_of(job, f"/api/v1/uploads/{digest.hexdigest()}/content")
+    return str(client.upload(path, upload)["argument"])
 
 
 def _read_chunks(file: BinaryIO) -> Iterator[bytes]:

@@ -10,6 +10,8 @@ from cyclopts import Parameter
 
 from decube.cli.terminal.inputs import read_documents
 from decube.kit.errors import AlreadyExists, Conflict, Invalid, NotFound
+from decube.model.names import quoted
+from decube.model.qualified_names import namespace_of, qualify, short_name
 
 if TYPE_CHECKING:
     from decube.cli.resources import Object
@@ -37,8 +39,17 @@ class JobFromFile(NamedTuple):
 
     @property
     def name(self) -> str:
-        """The name of the job."""
-        return str(self.job["name"])
+        """The qualified name of the job. Raises `Invalid`."""
+        name = str(self.job["name"])
+        return qualify(str(self.job.get("namespace") or namespace_of(name)), name)
+
+    def in_namespace(self, namespace: str) -> "JobFromFile":
+        """Return the job in `--namespace`, unless the file contradicts. Raises `Invalid`."""
+        with self.prefix_errors_with_source():
+            if namespace and (own := namespace_of(self.name)) not in ("", namespace):
+                message = f"the job has the namespace {own}, but --namespace is {namespace}"
+                raise Invalid(message, field="namespace", hint="leave out one of them")
+        return self._replace(job={**self.job, "namespace": namespace}) if namespace else self
 
     @contextmanager
     def prefix_errors_with_source(self) -> Iterator[None]:
@@ -98,9 +109,16 @@ def parse_jobs(name: str, documents: Sequence[Any]) -> list[JobFromFile]:
             _validate_json_types(jobs[-1].job, "")
             if not isinstance(job.get("name"), str) or not job["name"]:
                 raise Invalid("name is missing", field="name")
+            _validate_name(jobs[-1].name)
             _validate_command(job, "command")
             _validate_steps(job.get("steps"))
     return jobs
+
+
+def _validate_name(name: str) -> None:
+    """Reject what cannot be part of a route. The server checks the rest."""
+    if not short_name(name) or "/" in short_name(name):
+        raise Invalid(f"name {quoted(name)} is neither NAME nor NAMESPACE/NAME", field="name")
 
 
 def _validate_steps(steps: object) -> None:

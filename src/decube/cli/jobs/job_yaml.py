@@ -11,7 +11,7 @@ from decube.kit.documents.yaml_reader import Scalar
 
 _STRING_FIELDS: Final = frozenset(
     {"name", "description", "image_name", "command", "labels", "requires", "resource_version"}
-    | {"authorized_groups", "author", "contributors", "organization"}
+    | {"namespace", "authorized_groups", "author", "contributors", "organization"}
     | {"choices", "default", "pattern", "outputs", "results"}
     | {"job", "needs", "arguments", "groups", "message", "machines_of", "undoes"}
     | {"step", "value", "file", "parameter", "equals", "not_equals"}

@@ -8,10 +8,12 @@ from cyclopts import Parameter
 
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.log_stream import LogStream
+from decube.cli.jobs.namespaces import (
+    JobServer,
+)
 from decube.cli.jobs.runs import RUN, parse_run_id
 from decube.cli.jobs.step_logs import LogSelection, StepLogs
 from decube.cli.jobs.workflow import poll_workflow, read_workflow
-from decube.cli.options import Server
 from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.live_region import LiveRegion
@@ -29,7 +31,7 @@ def getlogs(
     *,
     job_id: Annotated[str, Parameter(help="The id of the run.")],
     follow: Follow = False,
-    server: Server = Server(),
+    server: JobServer = JobServer(),
 ) -> int:
     """Print the whole output of a run so far, with the option of Octavius.
 
@@ -51,7 +53,7 @@ def logs(
     machine: Annotated[
         str, Parameter(help="Only steps on the executor with this name."), ALLOW_EMPTY
     ] = "",
-    server: Server = Server(),
+    server: JobServer = JobServer(),
 ) -> int:
     """Print the output of a run.
 

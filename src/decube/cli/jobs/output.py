@@ -2,7 +2,8 @@
 
 from typing import Final
 
-from decube.cli.resources import Object, RestResource
+from decube.cli.jobs.namespaces import NamespacedResource
+from decube.cli.resources import Object
 from decube.cli.terminal.table import Columns, escape_controls
 from decube.client.routes import JOBS
 
@@ -15,7 +16,7 @@ def _job_table_row(job: Object) -> list[str]:
     return [job["name"], description, groups, job["updated_at"], job["resource_version"]]
 
 
-JOB: Final = RestResource(
+JOB: Final = NamespacedResource(
     name="job",
     route=JOBS,
     identity="name",

@@ -6,10 +6,15 @@ from typing import Annotated, Any, Final
 from cyclopts import Parameter
 
 from decube.cli.jobs.client import job_client
+from decube.cli.jobs.namespaces import (
+    AllNamespaces,
+    JobServer,
+    namespace_query,
+)
 from decube.cli.jobs.output import JOB, format_value
 from decube.cli.jobs.step_tree import print_tree
 from decube.cli.jobs.workflow import read_workflow
-from decube.cli.options import Output, Server
+from decube.cli.options import Output
 from decube.cli.other_meanings import join_hints, pointer_for_command
 from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.resources import Object, RestResource, read_all_pages
@@ -20,13 +25,18 @@ from decube.client.rest import RestClient
 from decube.client.routes import RUNS, USER
 from decube.kit.errors import Conflict, Denied, Invalid, NotFound
 from decube.model.names import quoted
+from decube.model.qualified_names import namespace_of
 
 _NOT_IN_STATUS: Final = ("attempts", "files", "is_workflow", "resource_version")
 _LIMIT_DEFAULT: Final = 50
 _EXIT_CODES: Final = {"SUCCEEDED": 0, "TIMED_OUT": 124, "CANCELLED": 130}
 InDoubt = Annotated[
     bool,
-    Parameter(negative=(), help="All runs that wait for a decision after a restore or promotion."),
+    Parameter(
+        negative=(),
+        help="All runs that wait for a decision after a restore or promotion. "
+        "`-n '*'` includes those of teams.",
+    ),
 ]
 
 
@@ -99,8 +109,14 @@ def runs(
     ] = "",
     user: Annotated[str, Parameter(help="Only runs of this user."), ALLOW_EMPTY] = "",
     mine: Annotated[bool, Parameter(negative=(), help="Only your own runs.")] = False,
+    selector: Annotated[
+        str,
+        Parameter(name=["--selector", "-l"], help="By the labels of their jobs: tier=web,!old."),
+        ALLOW_EMPTY,
+    ] = "",
     limit: Annotated[int, Parameter(help="The maximum number; 0 lists all.")] = _LIMIT_DEFAULT,
-    server: Server = Server(),
+    all_namespaces: AllNamespaces = False,
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> None:
     """List runs, the newest first.
@@ -109,13 +125,16 @@ def runs(
 
         decube jobs runs --mine
         decube jobs runs --job backup --state failed
+        decube jobs runs --namespace shop --selector tier=web
     """
     client = job_client(server)
     if mine:
         if user:
             raise Invalid("give either --user or --mine", field="user")
         user = _caller_name(client)
-    query = {"job": job and JOB.parse(job), "state": state.upper(), "user": user}
+    job = job and JOB.parse(job, server.namespace)
+    query = {"job": job, "state": state.upper(), "user": user, "label_selector": selector}
+    query |= namespace_query(namespace_of(job)) | server.list_query(all_namespaces=all_namespaces)
     listing = read_all_pages(
         client, RUNS, {name: value for name, value in query.items() if value}, limit
     )
@@ -130,7 +149,7 @@ def _caller_name(client: RestClient) -> str:
     return str(caller["user"]) if caller["is_on"] else OWNER_NAME
 
 
-def status(run: str, /, *, server: Server = Server(), output: Output = "table") -> None:
+def status(run: str, /, *, server: JobServer = JobServer(), output: Output = "table") -> None:
     """Show one run, and the steps of a workflow. Exit code 3 if it does not exist.
 
     For example:
@@ -162,7 +181,7 @@ def cancel(
         bool, Parameter(negative=(), help="Also cancel the steps with which a workflow cleans up.")
     ] = False,
     in_doubt: InDoubt = False,
-    server: Server = Server(),
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> int:
     """Cancel runs. Their executors stop them first. Exit code 3 if one does not exist.
@@ -199,7 +218,7 @@ def retry(
         bool, Parameter(negative=(), help="Keep the results of a workflow's successful steps.")
     ] = False,
     in_doubt: InDoubt = False,
-    server: Server = Server(),
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> int:
     """Run finished runs again, with the same parameters. Prints the new ids.
@@ -238,13 +257,14 @@ def retry(
     return codes[0] if codes else 0
 
 
-def _select_runs(runs: Sequence[str], server: Server, *, in_doubt: bool) -> Sequence[str]:
+def _select_runs(runs: Sequence[str], server: JobServer, *, in_doubt: bool) -> Sequence[str]:
     """Return the given run ids or, with `in_doubt`, runs whose outcome a rollback lost."""
     if not in_doubt:
         return RUN.parse_all(runs)
     if runs:
         raise Invalid("give either runs or --in-doubt", field="in_doubt")
-    listing = read_all_pages(job_client(server), RUNS, {"state": "IN_DOUBT"}, 0)
+    query = {"state": "IN_DOUBT", **server.list_query()}
+    listing = read_all_pages(job_client(server), RUNS, query, 0)
     identities = sorted(run["id"] for run in listing.items)
     if not identities:
         report("no run waits for a decision")

@@ -9,10 +9,15 @@ from cyclopts import App, Parameter
 from decube.cli.arguments import parse_ttl_seconds
 from decube.cli.jobs.arguments import parse_arguments
 from decube.cli.jobs.client import job_client
+from decube.cli.jobs.namespaces import (
+    AllNamespaces,
+    JobServer,
+    NamespacedResource,
+)
 from decube.cli.jobs.output import JOB
 from decube.cli.jobs.runs import RUN
-from decube.cli.options import Output, Server
-from decube.cli.resources import Object, RestResource, read_all_pages
+from decube.cli.options import Output
+from decube.cli.resources import Object, read_all_pages
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import OutputFormat, format_pairs, print_line, print_object
 from decube.cli.terminal.table import Columns, escape_controls, print_table
@@ -21,6 +26,7 @@ from decube.client.routes import SCHEDULES
 from decube.kit.durations import Duration
 from decube.kit.errors import Denied, Invalid, NotFound
 from decube.model.catch_up import CATCH_UP_S_MAX, CATCH_UP_S_MIN
+from decube.model.qualified_names import beside
 
 app = App(name="schedule", help="Run jobs at certain times.", version_flags=[])
 
@@ -50,7 +56,7 @@ def _schedule_table_row(schedule: Object) -> tuple[str, ...]:
     )
 
 
-SCHEDULE: Final = RestResource(
+SCHEDULE: Final = NamespacedResource(
     name="schedule",
     route=SCHEDULES,
     identity="name",
@@ -84,7 +90,7 @@ def create(
     catch_up: Annotated[
         str, Parameter(help="How late the latest missed run may start after an outage.")
     ] = "1h",
-    server: Server = Server(),
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> None:
     """Run a job at certain times, with arguments as NAME=VALUE.
@@ -96,9 +102,10 @@ def create(
         decube jobs schedule create nightly backup to=nas --cron '0 3 * * *'
         decube jobs schedule create move migrate --at 2030-12-01T08:00
     """
+    name, job = SCHEDULE.parse_with_job(name, job, server.namespace)
     body = {
-        "name": SCHEDULE.parse(name),
-        "job": JOB.parse(job),
+        "name": name,
+        "job": job,
         "arguments": parse_arguments(arguments),
         "cron": cron,
         "at": at,
@@ -106,7 +113,7 @@ def create(
         "overlap": overlap,
         "catch_up_seconds": _parse_catch_up_seconds(catch_up),
     }
-    response = job_client(server).call("POST", SCHEDULE.route, body=body)
+    response = job_client(server).call("POST", SCHEDULE.route_for(name), body=body)
     for warning in response.get("warnings", ()):
         report(f"warning: {escape_controls(warning)}")
     created = response["schedule"]
@@ -127,7 +134,8 @@ def _parse_catch_up_seconds(text: str) -> int:
 def list_schedules(
     *,
     limit: Annotated[int, Parameter(help="The maximum number of schedules; 0 lists all.")] = 0,
-    server: Server = Server(),
+    all_namespaces: AllNamespaces = False,
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> None:
     """List the schedules with their next times.
@@ -136,18 +144,21 @@ def list_schedules(
 
         decube jobs schedule list
     """
-    SCHEDULE.print_listing(read_all_pages(job_client(server), SCHEDULE.route, {}, limit), output)
+    query = server.list_query(all_namespaces=all_namespaces)
+    SCHEDULE.print_listing(read_all_pages(job_client(server), SCHEDULES, query, limit), output)
 
 
 @app.command
-def describe(schedule: str, /, *, server: Server = Server(), output: Output = "table") -> None:
+def describe(
+    schedule: str, /, *, server: JobServer = JobServer(), output: Output = "table"
+) -> None:
     """Show a schedule, its next times, and what happened at the last one.
 
     For example:
 
         decube jobs schedule describe nightly
     """
-    client = job_client(server)
+    client, schedule = job_client(server), SCHEDULE.parse(schedule, server.namespace)
     details = client.call("GET", SCHEDULE.path(schedule))["schedule"]
     if output != "table":
         SCHEDULE.print_item(details, output)
@@ -198,8 +209,8 @@ def _missing_job_warning(client: RestClient, job: str) -> str:
         except Denied:
             continue
         for step in steps:
-            if step.get("job") and step["job"] not in seen:
-                remaining[step["job"]] = f" of step {step['name']} in {name}"
+            if (named := beside(name, step.get("job", ""))) and named not in seen:
+                remaining[named] = f" of step {step['name']} in {name}"
     return ""
 
 
@@ -216,7 +227,7 @@ def _describe_last_launch(client: RestClient, schedule: Object) -> str:
 
 
 @app.command
-def pause(schedule: str, /, *, server: Server = Server(), output: Output = "table") -> None:
+def pause(schedule: str, /, *, server: JobServer = JobServer(), output: Output = "table") -> None:
     """Start no runs until the schedule is resumed.
 
     For example:
@@ -227,7 +238,7 @@ def pause(schedule: str, /, *, server: Server = Server(), output: Output = "tabl
 
 
 @app.command
-def resume(schedule: str, /, *, server: Server = Server(), output: Output = "table") -> None:
+def resume(schedule: str, /, *, server: JobServer = JobServer(), output: Output = "table") -> None:
     """Start runs again. The times of the pause are not caught up.
 
     For example:
@@ -238,14 +249,15 @@ def resume(schedule: str, /, *, server: Server = Server(), output: Output = "tab
 
 
 @app.command
-def trigger(schedule: str, /, *, server: Server = Server(), output: Output = "table") -> None:
+def trigger(schedule: str, /, *, server: JobServer = JobServer(), output: Output = "table") -> None:
     """Start a run now and print its id. Exit code 5 if the overlap forbids it.
 
     For example:
 
         decube jobs schedule trigger nightly
     """
-    started = job_client(server).call("POST", f"{SCHEDULE.path(schedule)}/trigger")
+    path = SCHEDULE.path(SCHEDULE.parse(schedule, server.namespace), "trigger")
+    started = job_client(server).call("POST", path)
     if output in ("json", "yaml"):
         print_object(started, output)
     else:
@@ -258,7 +270,7 @@ def remove(
     ignore_not_found: Annotated[
         bool, Parameter(negative=(), help="Succeed also if a schedule does not exist.")
     ] = False,
-    server: Server = Server(),
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> None:
     """Delete schedules. Their runs stay.
@@ -268,12 +280,13 @@ def remove(
         decube jobs schedule remove nightly
     """
     remove_one = partial(SCHEDULE.delete, job_client(server))
-    names = SCHEDULE.parse_all(schedules)
+    names = SCHEDULE.parse_all(schedules, server.namespace)
     SCHEDULE.delete_each(names, remove_one, ignore_not_found=ignore_not_found, output=output)
 
 
 def _post_action(
-    schedule: str, action: str, verb: str, server: Server, output: OutputFormat
+    schedule: str, action: str, verb: str, server: JobServer, output: OutputFormat
 ) -> None:
-    changed: Any = job_client(server).call("POST", f"{SCHEDULE.path(schedule)}/{action}")
+    path = SCHEDULE.path(SCHEDULE.parse(schedule, server.namespace), action)
+    changed: Any = job_client(server).call("POST", path)
     SCHEDULE.print_done(changed["schedule"], verb, output)

@@ -9,6 +9,9 @@ from urllib.parse import quote
 from cyclopts import App, Parameter
 
 from decube.cli.jobs.client import job_client
+from decube.cli.jobs.namespaces import (
+    JobServer,
+)
 from decube.cli.jobs.output import JOB
 from decube.cli.options import Output, Server
 from decube.cli.terminal.errors import report
@@ -41,7 +44,7 @@ def set_secret(
     exact: Annotated[
         bool, Parameter(negative=(), help="Keep the line break of a single line, too.")
     ] = False,
-    server: Server = Server(),
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> None:
     """Set a secret that a job declares. Runs get it as an environment variable.
@@ -56,24 +59,25 @@ def set_secret(
         decube jobs secrets set deploy API_KEY < key.txt
         decube jobs secrets set deploy SSH_KEY --file ~/.ssh/deploy
     """
+    job = JOB.parse(job, server.namespace)
     client, path = job_client(server), _secret_url_path(job, name)
     value = _read_secret_value(None if str(file) == "-" else file, name, is_exact=exact)
     client.call("PUT", path, body={"value": value})
     if output in ("json", "yaml"):
-        print_object({"job": JOB.parse(job), "name": name}, output)
+        print_object({"job": job, "name": name}, output)
     else:
         print_line(f"secret/{name}" + (" set" if output == "table" else ""))
 
 
 @app.command(name="list")
-def list_secrets(job: str, /, *, server: Server = Server(), output: Output = "table") -> None:
+def list_secrets(job: str, /, *, server: JobServer = JobServer(), output: Output = "table") -> None:
     """List the secrets that a job declares, and whether they are set.
 
     For example:
 
         decube jobs secrets list deploy
     """
-    listing = job_client(server).call("GET", f"{JOB.path(job)}/secrets")
+    listing = job_client(server).call("GET", JOB.path(JOB.parse(job, server.namespace), "secrets"))
     if output in ("json", "yaml"):
         print_object(listing, output)
     elif output == "name":
@@ -88,17 +92,20 @@ def list_secrets(job: str, /, *, server: Server = Server(), output: Output = "ta
 
 
 @app.command
-def remove(job: str, name: str, /, *, server: Server = Server(), output: Output = "table") -> None:
+def remove(
+    job: str, name: str, /, *, server: JobServer = JobServer(), output: Output = "table"
+) -> None:
     """Remove the value of a secret. Exit code 3 if it was not set.
 
     For example:
 
         decube jobs secrets remove deploy API_KEY
     """
+    job = JOB.parse(job, server.namespace)
     if not job_client(server).call("DELETE", _secret_url_path(job, name))["deleted"]:
-        raise NotFound(f"the secret {name} of job {JOB.parse(job)} is not set")
+        raise NotFound(f"the secret {name} of job {job} is not set")
     if output in ("json", "yaml"):
-        print_object({"job": JOB.parse(job), "name": name}, output)
+        print_object({"job": job, "name": name}, output)
     else:
         print_line(f"secret/{name}" + (" removed" if output == "table" else ""))
 
@@ -122,7 +129,7 @@ def rotate(*, server: Server = Server(), output: Output = "table") -> None:
 
 
 def _secret_url_path(job: str, name: str) -> str:
-    return f"{JOB.path(job)}/secrets/{quote(name, safe='')}"
+    return JOB.path(job, f"secrets/{quote(name, safe='')}")
 
 
 def _read_secret_value(file: Path | None, name: str, *, is_exact: bool) -> str:

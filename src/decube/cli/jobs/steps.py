@@ -7,11 +7,14 @@ from typing import Annotated, Literal, TextIO
 from cyclopts import Parameter
 
 from decube.cli.jobs.client import job_client
+from decube.cli.jobs.namespaces import (
+    JobServer,
+)
 from decube.cli.jobs.runs import RUN, exit_code_for_run, parse_run_id, report_failure
 from decube.cli.jobs.step_logs import LogSelection, StepLogs
 from decube.cli.jobs.step_tree import StepProgress, print_tree
 from decube.cli.jobs.workflow import StepEntry, Workflow, poll_workflow, read_workflow
-from decube.cli.options import Output, Server
+from decube.cli.options import Output
 from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.terminal.live_region import can_redraw
 from decube.cli.terminal.output import OutputFormat, print_line, print_object
@@ -38,7 +41,7 @@ def steps(
             help="Show changes until the run ends, and exit with its exit code.",
         ),
     ] = False,
-    server: Server = Server(),
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> int:
     """Show the steps of a workflow's run, with the result of each machine.
@@ -70,7 +73,7 @@ def approve(
     /,
     *,
     comment: Comment = "",
-    server: Server = Server(),
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> None:
     """Approve a step of a workflow's run, so that the run continues.
@@ -92,7 +95,7 @@ def reject(
     /,
     *,
     comment: Comment = "",
-    server: Server = Server(),
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> None:
     """Reject a step of a workflow's run, so that the step fails.

@@ -10,9 +10,13 @@ from cyclopts import App, Parameter
 from decube.cli.arguments import parse_ttl_seconds
 from decube.cli.jobs.arguments import parse_arguments
 from decube.cli.jobs.client import job_client
-from decube.cli.jobs.output import JOB
-from decube.cli.options import Output, Server
-from decube.cli.resources import Object, RestResource, read_all_pages
+from decube.cli.jobs.namespaces import (
+    AllNamespaces,
+    JobServer,
+    NamespacedResource,
+)
+from decube.cli.options import Output
+from decube.cli.resources import Object, read_all_pages
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.inputs import InputFile
 from decube.cli.terminal.output import OutputFormat, format_pairs, print_line, print_object
@@ -65,7 +69,7 @@ def _trigger_table_row(trigger: Object) -> tuple[str, ...]:
     )
 
 
-TRIGGER: Final = RestResource(
+TRIGGER: Final = NamespacedResource(
     name="trigger",
     route=TRIGGERS,
     identity="name",
@@ -89,7 +93,7 @@ def create(
     from_payload: FromPayload = (),
     conditions: Conditions = (),
     secret_file: SecretFile = None,
-    server: Server = Server(),
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> None:
     """Create a URL that runs a job, with fixed arguments as NAME=VALUE.
@@ -103,23 +107,26 @@ def create(
         decube jobs triggers create ci deploy --from-payload version=data.tag
     """
     client = job_client(server)
+    name, job = TRIGGER.parse_with_job(name, job, server.namespace)
     body = {
-        "name": TRIGGER.parse(name),
-        "job": JOB.parse(job),
+        "name": name,
+        "job": job,
         "scheme": scheme,
         "arguments": parse_arguments(arguments),
         "from_payload": parse_arguments(from_payload),
         "conditions": _parse_conditions(conditions),
         "secret": _read_secret(secret_file),
     }
-    _print_with_secret(client, client.call("POST", TRIGGERS, body=body), "created", output)
+    created = client.call("POST", TRIGGER.route_for(name), body=body)
+    _print_with_secret(client, created, "created", output)
 
 
 @app.command(name="list")
 def list_triggers(
     *,
     limit: Annotated[int, Parameter(help="The maximum number of triggers; 0 lists all.")] = 0,
-    server: Server = Server(),
+    all_namespaces: AllNamespaces = False,
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> None:
     """List the triggers with their latest deliveries.
@@ -128,18 +135,19 @@ def list_triggers(
 
         decube jobs triggers list
     """
-    TRIGGER.print_listing(read_all_pages(job_client(server), TRIGGERS, {}, limit), output)
+    query = server.list_query(all_namespaces=all_namespaces)
+    TRIGGER.print_listing(read_all_pages(job_client(server), TRIGGERS, query, limit), output)
 
 
 @app.command
-def describe(trigger: str, /, *, server: Server = Server(), output: Output = "table") -> None:
+def describe(trigger: str, /, *, server: JobServer = JobServer(), output: Output = "table") -> None:
     """Show a trigger, its URL, and what became of its latest delivery.
 
     For example:
 
         decube jobs triggers describe on-push
     """
-    client = job_client(server)
+    client, trigger = job_client(server), TRIGGER.parse(trigger, server.namespace)
     details = client.call("GET", TRIGGER.path(trigger))["trigger"]
     if output != "table":
         TRIGGER.print_item(details, output)
@@ -174,7 +182,7 @@ def update(
     *arguments: str,
     from_payload: FromPayload = (),
     conditions: Conditions = (),
-    server: Server = Server(),
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> None:
     """Replace a trigger's job, all arguments and all conditions.
@@ -185,8 +193,9 @@ def update(
 
         decube jobs triggers update on-push deploy --if ref=refs/heads/main
     """
+    trigger, job = TRIGGER.parse_with_job(trigger, job, server.namespace)
     body = {
-        "job": JOB.parse(job),
+        "job": job,
         "arguments": parse_arguments(arguments),
         "from_payload": parse_arguments(from_payload),
         "conditions": _parse_conditions(conditions),
@@ -204,7 +213,7 @@ def rotate(
         str, Parameter(help="How long the previous secret stays valid, like 1h.")
     ] = "0",
     secret_file: SecretFile = None,
-    server: Server = Server(),
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> None:
     """Replace a trigger's secret. Its runs then belong to you.
@@ -213,34 +222,36 @@ def rotate(
 
         decube jobs triggers rotate on-push --keep-previous 1h
     """
-    client = job_client(server)
+    client, trigger = job_client(server), TRIGGER.parse(trigger, server.namespace)
     keep_s = parse_ttl_seconds(keep_previous)
     body = {"secret": _read_secret(secret_file), "keep_previous_seconds": keep_s}
-    rotated = client.call("POST", f"{TRIGGER.path(trigger)}/rotate", body=body)
+    rotated = client.call("POST", TRIGGER.path(trigger, "rotate"), body=body)
     _print_with_secret(client, rotated, "rotated", output)
 
 
 @app.command
-def pause(trigger: str, /, *, server: Server = Server(), output: Output = "table") -> None:
+def pause(trigger: str, /, *, server: JobServer = JobServer(), output: Output = "table") -> None:
     """Ignore deliveries until the trigger is resumed. They are not caught up.
 
     For example:
 
         decube jobs triggers pause on-push
     """
-    paused = job_client(server).call("POST", f"{TRIGGER.path(trigger)}/pause")
+    path = TRIGGER.path(TRIGGER.parse(trigger, server.namespace), "pause")
+    paused = job_client(server).call("POST", path)
     TRIGGER.print_done(paused["trigger"], "paused", output)
 
 
 @app.command
-def resume(trigger: str, /, *, server: Server = Server(), output: Output = "table") -> None:
+def resume(trigger: str, /, *, server: JobServer = JobServer(), output: Output = "table") -> None:
     """Start runs for deliveries again.
 
     For example:
 
         decube jobs triggers resume on-push
     """
-    resumed = job_client(server).call("POST", f"{TRIGGER.path(trigger)}/resume")
+    path = TRIGGER.path(TRIGGER.parse(trigger, server.namespace), "resume")
+    resumed = job_client(server).call("POST", path)
     TRIGGER.print_done(resumed["trigger"], "resumed", output)
 
 
@@ -250,7 +261,7 @@ def remove(
     ignore_not_found: Annotated[
         bool, Parameter(negative=(), help="Succeed also if a trigger does not exist.")
     ] = False,
-    server: Server = Server(),
+    server: JobServer = JobServer(),
     output: Output = "table",
 ) -> None:
     """Delete triggers. Their runs stay.
@@ -260,7 +271,7 @@ def remove(
         decube jobs triggers remove on-push
     """
     remove_one = partial(TRIGGER.delete, job_client(server))
-    names = TRIGGER.parse_all(triggers)
+    names = TRIGGER.parse_all(triggers, server.namespace)
     TRIGGER.delete_each(names, remove_one, ignore_not_found=ignore_not_found, output=output)
 
 

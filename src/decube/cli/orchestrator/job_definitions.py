@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.cli.orchestrator.connection import has_ca_in_first
 from decube.cli.orchestrator.kubeconfig_variable import choose_kubeconfigs
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
-from decube.client.routes import JOBS, KUBERNETES
+from decube.client.routes import KUBERNETES
 from decube.kit.errors import Invalid, NotFound, Unimplemented
 
 if TYPE_CHECKING:
@@ -45,7 +45,8 @@ class BoundJob(NamedTuple):
             try:
                 old = self.client.call("GET", path)["job"]
             except NotFound:
-                created = self.client.call("POST", JOBS, query=query, body=definition_of(job))
+                route = JOB.route_for(self.source.name)
+                created = self.client.call("POST", route, query=query, body=definition_of(job))
                 return None, stored_job_of(created)
             return old, stored_job_of(self.client.call("PUT", path, query=query, body=job))
 

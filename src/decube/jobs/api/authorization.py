@@ -62,7 +62,8 @@ class JobAuthorization:
 
     async def for_run(self, user: User, declared: Attributes, run_id: str) -> Attributes:
         """Return the attributes of a request for a run, or for the steps below it."""
-        if not self._guard.is_on or not self._guard.allows_any_object(user, declared.permission):
+        guard, permissions = self._guard, (declared.permission, _GET_RUNS)
+        if not guard.is_on or not any(guard.allows_any_object(user, held) for held in permissions):
             return declared
         job = await self._job_of(run_id)
         action = self.for_job(user, self.in_namespace(declared, namespace_of(job)), job)

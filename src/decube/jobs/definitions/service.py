@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.jobs.definitions.listing import list_query
 from decube.jobs.definitions.secrets import JOB_SECRETS
 from decube.jobs.definitions.step_jobs import read_step_jobs
 from decube.jobs.definitions.step_validation import steps_weight, validate_steps
@@ -16,7 +17,7 @@ from decube.jobs.definitions.validation import (
     validate_job,
     validate_qualified_job_name,
 )
-from decube.jobs.namespaces import GLOBAL, list_query, namespace_of, namespace_of_object
+from decube.jobs.namespaces import GLOBAL, namespace_of, namespace_of_object
 from decube.jobs.types import Job, JobSpec
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import AlreadyExists, Conflict, Corrupt, Invalid, NotFound

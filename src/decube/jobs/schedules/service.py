@@ -10,7 +10,8 @@ import structlog
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
-from decube.jobs.namespaces import GLOBAL, beside, list_query
+from decube.jobs.definitions.listing import list_query
+from decube.jobs.namespaces import GLOBAL, beside
 from decube.jobs.schedules.recurrence import cron_step_warnings, parse_date, parse_zone
 from decube.jobs.schedules.types import (
     SCHEDULES,

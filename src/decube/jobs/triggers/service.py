@@ -17,7 +17,8 @@ import msgspec
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
-from decube.jobs.namespaces import GLOBAL, beside, list_query
+from decube.jobs.definitions.listing import list_query
+from decube.jobs.namespaces import GLOBAL, beside
 from decube.jobs.triggers.types import (
     TRIGGERS,
     PayloadCondition,

@@ -1,0 +1,129 @@
+"""Completes the arguments of `decube jobs`: names, ids of runs, parameters and namespaces."""
+
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from typing import Any, Final, Protocol
+from urllib.parse import quote
+
+from decube.client.local_token import with_local_token
+from decube.client.rest import RestClient
+from decube.client.routes import JOBS, RUNS, SCHEDULES, TRIGGERS
+from decube.kit.errors import Denied, Invalid
+from decube.model.names import ALL_NAMESPACES
+from decube.model.qualified_names import namespace_of, qualify, short_name
+
+Candidates = Iterator[tuple[str, str]]
+
+_ITEMS_MAX: Final = 1000
+_RUNS_MAX: Final = 50
+_OPTIONS: Final = {"--job": "job", "--job-name": "job", "--namespace": "namespace"}
+ARGUMENTS: Final = {
+    "run": "job parameter...",
+    "delete": "job...",
+    **dict.fromkeys(("describe", "template", "secrets list"), "job"),
+    **dict.fromkeys(("secrets set", "secrets remove"), "job secret"),
+    **dict.fromkeys(("status", "logs", "files", "download", "steps", "approve", "reject"), "run"),
+    **dict.fromkeys(("cancel", "retry"), "run..."),
+    "schedule create": "new job parameter...",
+    "schedule remove": "schedule...",
+    **{f"schedule {verb}": "schedule" for verb in ("describe", "pause", "resume", "trigger")},
+    "triggers create": "new job parameter...",
+    "triggers update": "trigger job parameter...",
+    "triggers remove": "trigger...",
+    **{f"triggers {verb}": "trigger" for verb in ("describe", "pause", "resume", "rotate")},
+}
+"""What the positional arguments of each command are. `...` repeats the last one."""
+
+
+class _CommandLine(Protocol):
+    """The words before the cursor, as `completion_candidates` parses them."""
+
+    current: str
+    arguments: list[str]
+    options: dict[str, str]
+    option: str
+
+    def client(self) -> RestClient: ...
+
+
+def job_candidates(line: _CommandLine) -> Candidates:
+    """Yield the candidates for the last word, with descriptions. Raises `DecubeError`."""
+    words = line.arguments[1:]
+    depth = 2 if " ".join(words[:2]) in ARGUMENTS else 1
+    kinds, given = ARGUMENTS.get(" ".join(words[:depth]), "").split(), words[depth:]
+    if line.option:
+        kind, given = _OPTIONS.get(line.option, ""), []
+    elif kinds and not line.current.startswith("-"):
+        has_room = len(given) < len(kinds) or kinds[-1].endswith("...")
+        kind = kinds[min(len(given), len(kinds) - 1)].removesuffix("...") if has_room else ""
+    else:
+        return
+    if kind in ("", "new"):
+        return
+    job = dict(zip(kinds, given, strict=False)).get("job", "")
+    for candidate, description in _Sources(line, job).of(kind):
+        is_new = not any(word.partition("=")[0] == candidate.partition("=")[0] for word in given)
+        if kind == "job" and "job..." not in kinds:
+            is_new = True  # A schedule is often named after its job.
+        if candidate.startswith(line.current) and is_new and candidate.isprintable():
+            yield candidate, description.partition("\n")[0]
+
+
+class _Sources:
+    """Reads the candidates of each kind. `job` is the job that the command line names so far."""
+
+    def __init__(self, line: _CommandLine, job: str) -> None:
+        self._client = with_local_token(line.client())
+        self._current = line.current
+        self._option = line.options.get("--namespace", "")
+        self._job = job
+
+    def of(self, kind: str) -> Candidates:
+        sources: dict[str, Callable[[], Candidates]] = {
+            "job": lambda: self._names(JOBS, "description"),
+            "schedule": lambda: self._names(SCHEDULES, "job"),
+            "trigger": lambda: self._names(TRIGGERS, "job"),
+            "run": self._runs,
+            "parameter": self._parameters,
+            "secret": self._secrets,
+            "namespace": self._namespaces,
+        }
+        return sources[kind]()
+
+    def _list(self, route: str, namespace: str, limit: int = _ITEMS_MAX) -> list[dict[str, Any]]:
+        query = {"limit": str(limit)} | ({"namespace": namespace} if namespace else {})
+        return list(self._client.call("GET", route, query=query)[route.rpartition("/")[2]])
+
+    def _names(self, route: str, described_by: str) -> Candidates:
+        typed = namespace_of(self._current)
+        for item in self._list(route, typed or self._option):
+            yield item["name"] if typed else short_name(item["name"]), item[described_by]
+
+    def _runs(self) -> Candidates:
+        for run in self._list(RUNS, self._option, _RUNS_MAX):
+            yield run["id"], f"{run['job']} {run['state']}"
+
+    def _variables(self, kind: str) -> list[dict[str, Any]]:
+        name = qualify(self._option or namespace_of(self._job), self._job)
+        query = {"namespace": namespace} if (namespace := namespace_of(name)) else {}
+        path = f"{JOBS}/{quote(short_name(name), safe='')}"
+        return list(self._client.call("GET", path, query=query)["job"]["env_vars"].get(kind, ()))
+
+    def _parameters(self) -> Candidates:
+        for parameter in self._variables("args"):
+            prefix, description = f"{parameter['name']}=", parameter.get("description", "")
+            if not self._current.startswith(prefix):
+                yield prefix, description
+            elif parameter.get("type") == "boolean":
+                yield from ((prefix + value, "") for value in ("true", "false"))
+            else:
+                yield from ((prefix + value, "") for value in parameter.get("choices", ()))
+
+    def _secrets(self) -> Candidates:
+        for secret in self._variables("secrets"):
+            yield secret["name"], secret.get("description", "")
+
+    def _namespaces(self) -> Candidates:
+        with suppress(Denied, Invalid):  # The user is in a team, or the server is older.
+            names = {namespace_of(job["name"]) for job in self._list(JOBS, ALL_NAMESPACES)}
+            yield from ((name, "") for name in sorted(names) if name)
