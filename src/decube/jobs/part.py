@@ -188,7 +188,7 @@ class JobsPart(Part):
                 services.jobs, services.schedules, services.triggers, services.dispatcher.unblock
             ),
             SecretRoutes(services),
-            LogRoutes(services, streams, self.cors),
+            LogRoutes(services.logs, streams, self.cors, services.authorization.authorize_log),
             FileRoutes(services.artifacts),
             RunRoutes(services, streams),
             StepRoutes(services),

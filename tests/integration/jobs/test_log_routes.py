@@ -69,7 +69,10 @@ class OnlyLogs(Part):
         self._logs, self._cors = logs, cors
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:
-        return RestRoutes(LogRoutes(self._logs, streams, self._cors))
+        async def allow(*_request: object) -> None:
+            """No log is restricted."""
+
+        return RestRoutes(LogRoutes(self._logs, streams, self._cors, allow))
 
 
 @pytest.fixture

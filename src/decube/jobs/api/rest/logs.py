@@ -39,9 +39,12 @@ from decube.serving.rest.routing import STORE_ERRORS, RestStreams, get, post, pu
 from decube.serving.rest.websocket import is_websocket
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from decube.access.users import User
     from decube.jobs.api.rest.log_responses import LogSink
-    from decube.jobs.api.services import JobServices
     from decube.jobs.logs.reader import SelectedLog
+    from decube.jobs.logs.service import LogService
     from decube.serving.rest.asgi import Receive, Send
     from decube.serving.rest.cors import Cors
 ATTEMPT_MAX: Final = 1_000_000
@@ -96,10 +99,16 @@ class _LogInfo(NamedTuple):
 class LogRoutes:
     """The handlers of the routes that read and append to the logs of runs."""
 
-    def __init__(self, services: JobServices, streams: RestStreams, cors: Cors) -> None:
-        self._reader = services.logs.reader
-        self._writer = services.logs.writer
-        self._authorize_log = services.authorization.authorize_log
+    def __init__(
+        self,
+        logs: LogService,
+        streams: RestStreams,
+        cors: Cors,
+        authorize_log: Callable[[User, str], Awaitable[None]],
+    ) -> None:
+        self._reader = logs.reader
+        self._writer = logs.writer
+        self._authorize_log = authorize_log
         self._streams = streams
         self._cors = cors
 
