@@ -22,7 +22,7 @@ steps:
 
   - name: approve
     needs: [build]
-    approval: {groups: [release-managers], timeout_seconds: 3600, message: 'Deploy to production?'}
+    approval: {groups: [release-managers], timeout_seconds: 3600, message: 'Deploy ${version} to production?'}
 
   # A step starts again if its executor is lost, so each command below can be repeated.
   - name: deploy

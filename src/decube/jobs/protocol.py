@@ -111,11 +111,15 @@ class Assignment(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Artifacts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The outputs of an attempt, and its result files, which the executor has uploaded."""
+    """The outputs of an attempt, and its result files, which the executor has uploaded.
+
+    `masked_outputs` names those in which it has masked a secret. Older executors do not say.
+    """
 
     attempt: int
     outputs: dict[str, str] = {}
     files: tuple[StoredFile, ...] = ()
+    masked_outputs: tuple[str, ...] | None = None
 
 
 class Stop(msgspec.Struct, frozen=True):

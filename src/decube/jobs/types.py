@@ -145,7 +145,9 @@ class StepInput(msgspec.Struct, frozen=True, omit_defaults=True):
     A value or parameter becomes a variable, which `name` renames. `file` is a file, directory or
     pattern, and appears below `$DECUBE_INPUTS`; with `name`, that variable holds its path. From a
     step with `fan_out`, a value is a JSON object by machine, and each machine's files are in a
-    directory with its name. The step fails if an input is missing, unless that is `optional`.
+    directory with its name. From a loop, it is an object by item, and the directories are the
+    items' indexes. The values of an approval are its `parameters`. The step fails if an input is
+    missing, unless that is `optional`.
     """
 
     step: str = ""
@@ -160,7 +162,8 @@ class StepCondition(msgspec.Struct, frozen=True, omit_defaults=True):
     """A test that must hold for a step to run.
 
     `equals` or `not_equals` compares a `parameter`, or a `value` of an earlier `step`; a missing
-    one is "". `states` or `exit_codes` lists the accepted results of an earlier `step`.
+    one is "". Parameters of the types integer and number are compared as numbers. `states` or
+    `exit_codes` lists the accepted results of an earlier `step`.
     """
 
     step: str = ""
@@ -188,12 +191,39 @@ class FanOut(msgspec.Struct, frozen=True, omit_defaults=True):
     wait_seconds: int = 60
 
 
+class ForEach(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Runs a step once for each item of a list, with the item in the variable `name`.
+
+    The list is `items`, a `parameter`, the `value` of an earlier `step`, or the items that the
+    earlier loop `items_of` has started. A text is a JSON array or has one item in each line, unless
+    there is a `separator`. `parallel_max` and `failures_max` are as in `FanOut`.
+    """
+
+    items: tuple[str, ...] = ()
+    parameter: str = ""
+    step: str = ""
+    value: str = ""
+    items_of: str = ""
+    separator: str = ""
+    name: str = "ITEM"
+    parallel_max: int = 0
+    failures_max: int = 0
+
+    @property
+    def index_name(self) -> str:
+        """The variable with the position of the item, from 0."""
+        return f"{self.name}_INDEX"
+
+
 class Approval(msgspec.Struct, frozen=True, omit_defaults=True):
     """Makes a step wait until a member of one of `groups` approves or rejects it.
 
     The user who started the run cannot decide, unless `allow_requester` is set. `message` is shown
     to approvers. `timeout_seconds` limits the wait for the decision. If no step that it guards has
     started `valid_seconds` after that, also in a retry, it is requested again. 0 means no limit.
+
+    In the message, `${NAME}` stands for a parameter, and `${STEP.NAME}` for a value of an earlier
+    step. The approver gives the arguments for `parameters`, which become the values of this step.
     """
 
     groups: tuple[str, ...] = ()
@@ -201,6 +231,7 @@ class Approval(msgspec.Struct, frozen=True, omit_defaults=True):
     timeout_seconds: int = APPROVAL_TIMEOUT_S_DEFAULT
     allow_requester: bool = False
     valid_seconds: int = APPROVAL_VALID_S_DEFAULT
+    parameters: tuple[Parameter, ...] = ()
 
 
 class Step(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -242,6 +273,7 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True):
     memory_bytes: int | None = None
     cpus: float | None = None
     undoes: tuple[str, ...] | None = None
+    for_each: ForEach | None = None
 
 
 class JobSpec(Task, frozen=True, omit_defaults=True):
@@ -255,7 +287,8 @@ class JobSpec(Task, frozen=True, omit_defaults=True):
     must have these labels.
 
     A job with `steps` is a workflow. It has no `command`, and its other task fields are the
-    defaults of its steps.
+    defaults of its steps. `workflow_timeout_seconds` limits all of its run, except the steps that
+    clean up; 0 means no limit.
     """
 
     description: str = ""
@@ -269,6 +302,7 @@ class JobSpec(Task, frozen=True, omit_defaults=True):
     max_running: int = 0
     max_running_by_label: dict[str, int] = {}
     steps: tuple[Step, ...] = ()
+    workflow_timeout_seconds: int = 0
     restrict_logs: bool = False
 
     @property

@@ -12,6 +12,7 @@ from prometheus_client import CollectorRegistry, Counter
 from decube.kit.errors import Corrupt
 from decube.kit.text import escape_bytes
 from decube.model.metadata import NO_STORE_LEASE, NOT_STORED, ResourceVersion, StoreLease
+from decube.model.names import Namespace
 from decube.objects.kind import T
 from decube.objects.unknown_fields import keep_unknown_fields
 
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
     from decube.store.types import KeyValue
 
 _ENCODER = msgspec.json.Encoder()
+_NEWER_RELEASE = Namespace("(needs DeCube 0.2: upgrade this server)")
+"""Servers of 0.1 quote this in their error, and neither use nor change the object."""
 LOGGED_ROWS_REMEMBERED = 1024
 PART_LENGTH_MAX = 1024
 """Longest name or namespace in a key that the API accepts for deletion."""
@@ -40,8 +43,11 @@ class Codec(Generic[T]):
 
     def encode(self, obj: T) -> bytes:
         """Encode an object, without the metadata that comes from its key's revisions and lease."""
+        metadata = self._kind.with_namespace(obj).metadata
+        if not metadata.namespace and (is_new := self._kind.needs_newer_release) and is_new(obj):
+            metadata = msgspec.structs.replace(metadata, namespace=_NEWER_RELEASE)
         metadata = msgspec.structs.replace(
-            self._kind.with_namespace(obj).metadata,
+            metadata,
             resource_version=NOT_STORED,
             create_version=NOT_STORED,
             store_lease=NO_STORE_LEASE,
@@ -65,6 +71,8 @@ class Codec(Generic[T]):
             obj = self._decoder.decode(row.value)
         except msgspec.DecodeError as error:
             raise self._corrupt_value_error(row, str(error)) from error
+        if obj.metadata.namespace == _NEWER_RELEASE and self._kind.needs_newer_release:
+            msgspec.structs.force_setattr(obj.metadata, "namespace", "")
         namespace, name = self._kind.identity(row.key)
         if self._kind.namespace_of is not None:
             namespace = self._kind.namespace_of(obj)

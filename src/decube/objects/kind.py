@@ -53,7 +53,8 @@ class Kind(Generic[T]):
 
     Objects of a cluster-wide kind with `namespace_of` can still belong to a namespace, which that
     derives from their content. It is stored in their metadata, so that earlier releases, which
-    expect none there, take such an object for unreadable instead of for a global one.
+    expect none there, take such an object for unreadable instead of for a global one. The same
+    hides an object that `needs_newer_release`, because they would misread its fields.
     """
 
     resource: str
@@ -66,6 +67,7 @@ class Kind(Generic[T]):
     root: str = ""
     check_name: Callable[[str], Name] = validate_name
     namespace_of: Callable[[T], Namespace] | None = None
+    needs_newer_release: Callable[[T], bool] | None = None
 
     def __post_init__(self) -> None:
         """Derive `root`."""

@@ -211,3 +211,91 @@ def test_a_retry_with_a_parameter_starts_nothing(decube: Cli) -> None:
     done = decube("jobs", "retry", run_id, "version=2")
     assert (done.returncode, done.stdout) == (2, "")
     assert "keeps the parameters" in done.stderr
+
+
+ROLLOUT = """
+name: rollout
+env_vars: {args: [{name: regions}]}
+steps:
+  - name: plan
+    for_each: {parameter: regions, separator: ",", parallel_max: 1}
+    outputs: [PODS]
+    command: [sh, -c, 'echo "PODS=0$ITEM_INDEX" >> "$DECUBE_OUTPUTS"']
+  - name: ask
+    needs: [plan]
+    approval:
+      groups: [system:masters]
+      allow_requester: true
+      message: Replace ${plan.PODS} in ${regions}?
+      parameters: [{name: percent, type: integer, required: true}]
+  - name: apply
+    needs: [ask]
+    job: region
+    for_each: {items: [1.10, no], name: version, parallel_max: 1}
+    inputs: [{step: ask, value: percent}, {step: plan, value: PODS}]
+---
+name: region
+env_vars: {args: [{name: version}, {name: percent}, {name: PODS}]}
+steps: [{name: say, command: [sh, -c, 'echo "$version $percent $PODS"']}]
+"""
+
+
+def test_a_loop_is_approved_with_values_and_restarted(decube: Cli) -> None:
+    region_first = "\n---\n".join(reversed(ROLLOUT.split("\n---\n")))
+    assert decube("apply", "-f", "-", typed=region_first).stderr == ""
+    run_id = start(decube, "rollout", "regions=eu,us")
+    shown = decube("jobs", "steps", run_id).stderr.splitlines()
+    assert shown[:5] == [
+        "decube: step ask awaits approval: Replace eu: 00, us: 01 in eu,us?",
+        "  parameter regions=eu,us",
+        "  output of plan/eu: PODS=00",
+        "  output of plan/us: PODS=01",
+        "  asks for percent: required; integer",
+    ]
+    awaiting = ("jobs", "runs", "--state", "awaiting_approval", "--job", "rollout", "-o", "name")
+    assert decube(*awaiting).stdout == f"run/{run_id}\n"
+    for values, code in (((), 2), (("percent=x",), 2), (("percent=05",), 0)):
+        assert decube("jobs", "approve", run_id, *values).returncode == code
+    assert decube(*awaiting).stdout == ""
+    lines = [f'[apply/{item}/say] {item} 05 {{"eu":"00","us":"01"}}' for item in ("1.10", "no")]
+    assert decube("jobs", "logs", run_id, "-f").stdout.splitlines() == lines
+    assert decube("jobs", "logs", run_id, "--item", "no").stdout.splitlines() == lines[1:]
+
+    assert decube("jobs", "retry", run_id, "--from-step", "aply").returncode == 2
+    restart = decube("jobs", "retry", run_id, "--from-step", "apply", "--wait")
+    assert (restart.returncode, restart.stdout.splitlines()) == (0, lines)
+    assert f"(reused from {run_id}, approved by system:owner with percent=05)" in restart.stderr
+
+
+def test_after_the_time_limit_a_clean_up_names_the_step(decube: Cli) -> None:
+    report = ["sh", "-c", 'echo "$FAILED_STEP $FAILED_STEP_STATE"']
+    steps = [
+        {"name": "wait", "command": ["sleep", "600"]},
+        {"name": "report", "when": "always", "command": report},
+    ]
+    job = {"name": "hurried", "workflow_timeout_seconds": 1, "steps": steps}
+    decube("apply", "-f", "-", typed=json.dumps(job))
+    done = decube("jobs", "run", "hurried", "--wait")
+    assert (done.returncode, done.stdout) == (124, "[report] wait TIMED_OUT\n")
+
+
+def test_an_output_arrives_unchanged_or_fails_its_step(decube: Cli) -> None:
+    """An output that contained a secret was handed on with `***` in it."""
+    write = ["sh", "-c", 'echo "FILE=$database.gz" >> "$DECUBE_OUTPUTS"']
+    taken = [{"step": "dump", "value": "FILE"}]
+    steps = [
+        {"name": "dump", "outputs": ["FILE"], "command": write},
+        {"name": "upload", "needs": ["dump"], "inputs": taken, "command": ["printenv", "FILE"]},
+    ]
+    variables = {"args": [{"name": "database"}], "secrets": [{"name": "PASSWORD"}]}
+    decube(
+        "apply",
+        "-f",
+        "-",
+        typed=json.dumps({"name": "dump", "env_vars": variables, "steps": steps}),
+    )
+    decube("jobs", "secrets", "set", "dump", "PASSWORD", typed="postgres")
+    assert decube("jobs", "run", "dump", "database=***", "--wait").stdout == "[upload] ***.gz\n"
+    done = decube("jobs", "run", "dump", "database=postgres", "--wait")
+    assert (done.returncode, done.stdout) == (1, "")
+    assert "its output FILE contains a secret" in done.stderr

@@ -47,3 +47,9 @@ def test_a_release_is_built_approved_deployed_and_rolled_back(tmp_path: Path) ->
         assert "build: SUCCEEDED (reused from" in guide.run("rm sites", terminal)
         guide.run("cat sites", terminal)
         assert terminal.run("cat sites/*/current/index.txt").splitlines() == ["shop 1.1"] * 5
+
+        guide.run("cat > purge.yaml", terminal)
+        terminal.wait_for("decube jobs steps $RUN", "AWAITING_APPROVAL")
+        guide.run("decube jobs steps", terminal)
+        guide.run("decube jobs approve", terminal)
+        guide.run("decube jobs logs", terminal)

@@ -11,8 +11,8 @@ from tests.support.jobs.queued_runs import IDS
 
 from decube.access.users import User
 from decube.jobs.definitions.step_validation import validate_steps
-from decube.jobs.definitions.steps import in_execution_order
 from decube.jobs.runs.dispatch.matching import required_labels
+from decube.jobs.runs.service import as_workflow
 from decube.jobs.runs.states import cancel
 from decube.jobs.runs.types import Run, RunSpec, RunStatus
 from decube.jobs.types import JobSpec, StepJob, Task
@@ -54,7 +54,7 @@ def release(**fan_out: object) -> JobSpec:
 class PlannedRun:
     """A workflow's run that is planned after each event. The executors are web1 to web5, and db.
 
-    Children are named `STEP`, or `STEP@MACHINE`.
+    Children are named `STEP`, `STEP@MACHINE` or `STEP@ITEM`.
     """
 
     def __init__(
@@ -63,25 +63,22 @@ class PlannedRun:
         *,
         retry_of: PlannedRun | None = None,
         jobs: dict[str, JobSpec] | None = None,
+        from_step: str = "",
         **arguments: str,
     ) -> None:
         validate_steps(spec)
-        self.run = Run(
-            ObjectMeta(name=IDS.new()),
-            RunSpec(
-                job="flow",
-                user=ANN.name,
-                task=Task(requires=spec.requires, timeout_seconds=spec.timeout_seconds),
-                arguments=arguments,
-                is_workflow=True,
-                steps=in_execution_order(spec.steps),
-                step_jobs={name: StepJob(job) for name, job in (jobs or {}).items()},
-                earlier_users=() if retry_of is None else (retry_of.run.spec.user,),
-            ),
+        request = RunSpec(
+            job="flow",
+            user=ANN.name,
+            task=Task(requires=spec.requires, timeout_seconds=spec.timeout_seconds),
+            arguments=arguments,
+            earlier_users=() if retry_of is None else (retry_of.run.spec.user,),
         )
+        step_jobs = {name: StepJob(job) for name, job in (jobs or {}).items()}
+        self.run = Run(ObjectMeta(name=IDS.new()), as_workflow(request, spec, step_jobs))
         self.now: datetime = datetime(2026, 1, 1, tzinfo=UTC) if retry_of is None else retry_of.now
         if retry_of is not None:
-            self.run = resume_from_failure(retry_of.run, self.run, self.now)
+            self.run = resume_from_failure(retry_of.run, self.run, self.now, from_step)
         self.started: set[str] = set()
         roles = {**{f"web{number}": "web" for number in range(1, 6)}, "db": "db"}
         self.executors = {
@@ -105,7 +102,9 @@ class PlannedRun:
                 return
             self.run = self.plan.run
             for child in self.plan.children:
-                name = "@".join(filter(None, (child.spec.step, child.spec.executor)))
+                runs = self.status(child.spec.step).runs
+                key = next(entry.key for entry in runs if entry.id == child.metadata.name)
+                name = "@".join(filter(None, (child.spec.step, key)))
                 assert name not in self.children or self._was_withdrawn(name), (
                     f"{name} started twice"
                 )
@@ -148,9 +147,11 @@ class PlannedRun:
         self.ended[child.metadata.name] = replace(child, status=inner.run.status)
         self.settle()
 
-    def decide(self, user: User = BOB, *, is_approved: bool = True, name: str = "approve") -> None:
+    def decide(
+        self, user: User = BOB, *, is_approved: bool = True, name: str = "approve", **values: str
+    ) -> None:
         """Decide on an approval."""
-        self.run = decide(self.run, Decision(name, user, is_approved), self.now)
+        self.run = decide(self.run, Decision(name, user, is_approved, values=values), self.now)
         self.settle()
 
     def cancel(self, user: User = ANN, *, is_forced: bool = False) -> list[str]:

@@ -15,7 +15,7 @@ _COMMANDS: Final = {
         "files": "files:files",
         "download": "files:download",
         "cancel": "runs:cancel",
-        "retry": "runs:retry",
+        "retry": "retry:retry",
         "schedule": "schedules",
         "triggers": "triggers",
     },

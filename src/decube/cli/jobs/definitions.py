@@ -17,7 +17,7 @@ from decube.cli.jobs.namespaces import (
     JobServer,
     namespace_query,
 )
-from decube.cli.jobs.output import JOB, format_value
+from decube.cli.jobs.output import JOB, describe_constraints, format_value
 from decube.cli.options import Output
 from decube.cli.other_meanings import report_empty_list
 from decube.cli.parsing.values import ALLOW_EMPTY
@@ -288,8 +288,9 @@ def _step_row(step: Object) -> tuple[str, str, str, str]:
         action = f"runs the job {step['job']}"
     else:
         action = shlex.join(step.get("command", ())) or step["image_name"]
+    repetition = " (for each item)" if "for_each" in step else ""
     return (
-        step["name"] + (" (on each machine)" if "fan_out" in step else ""),
+        step["name"] + (" (on each machine)" if "fan_out" in step else repetition),
         ", ".join(step.get("needs", ())) or "-",
         step.get("when", "success") + (", with conditions" if step.get("conditions") else ""),
         step.get("description") or action,
@@ -301,23 +302,8 @@ def _parameter_row(parameter: Object) -> tuple[str, str, str, str]:
         parameter["name"],
         parameter.get("description") or "-",
         "YES" if parameter.get("required") else "NO",
-        _describe_constraints(parameter) or "-",
+        describe_constraints(parameter) or "-",
     )
-
-
-def _describe_constraints(parameter: Object) -> str:
-    """Describe the values that a parameter accepts; "" if it accepts any string."""
-    kind = parameter.get("type", "string")
-    constraints = [] if kind == "string" else [kind]
-    if choices := parameter.get("choices"):
-        constraints.append(f"one of {', '.join(choices)}")
-    if pattern := parameter.get("pattern"):
-        constraints.append(f"must match {pattern}")
-    if parameter.get("secret"):
-        constraints.append("secret")
-    if (default := parameter.get("default")) is not None:
-        constraints.append(f"default {default!r}")
-    return "; ".join(constraints)
 
 
 def template(
@@ -359,7 +345,7 @@ def _parameter_template_lines(job: Object) -> Iterator[str]:
         for line in (parameter.get("description") or "").splitlines():
             yield f"# {escape_controls(line)}".rstrip()
         constraints = ["required"] if parameter.get("required") else []
-        constraints += [accepted] if (accepted := _describe_constraints(parameter)) else []
+        constraints += [accepted] if (accepted := describe_constraints(parameter)) else []
         if constraints:
             yield f"# ({escape_controls('; '.join(constraints))})"
         default = parameter.get("default")

@@ -23,7 +23,7 @@ from decube.cli.options import Output
 from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.resources import Object
 from decube.cli.terminal.errors import report, report_error
-from decube.cli.terminal.output import print_line
+from decube.cli.terminal.output import OutputFormat, print_line
 from decube.client.rest import RestClient
 from decube.client.routes import RUNS
 from decube.kit.errors import DecubeError, Exhausted, NotLeader, Unavailable
@@ -104,6 +104,11 @@ def run(
         else:
             RUN.print_item(queued, output)
         return 0
+    return wait_for_run(client, queued, output)
+
+
+def wait_for_run(client: RestClient, queued: Object, output: OutputFormat) -> int:
+    """Print the log of a new run until it has ended, and return its exit code."""
     report(f"run {queued['id']} is queued")
     finished = _follow_run(client, queued, sys.stdout if output == "table" else sys.stderr)
     if output != "table":

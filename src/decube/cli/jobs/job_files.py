@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 _EMPTY_FIELD_HINTS: Final = {
     "fan_out": "write `fan_out: {}` to run on all matching machines, or remove it to run on one",
+    "for_each": "write `for_each: {items: [a, b]}`, or remove it to run once",
     "approval": "write `approval: {groups: [GROUP]}`, or remove it to run without an approval",
 }
 """The fields of a step that change what it does merely by being present."""

@@ -53,6 +53,7 @@ def logs(
     machine: Annotated[
         str, Parameter(help="Only steps on the executor with this name."), ALLOW_EMPTY
     ] = "",
+    item: Annotated[str, Parameter(help="Only this item of a loop.")] = "",
     server: JobServer = JobServer(),
 ) -> int:
     """Print the output of a run.
@@ -60,8 +61,8 @@ def logs(
     A terminal shows control characters other than colours as text. Files and
     pipes get the bytes as the job wrote them.
 
-    A workflow has a log for each step and machine. Each line starts with their
-    names, unless --step and --machine select a single log.
+    A workflow has a log for each step, machine and item. Each line starts with
+    their names, unless --step, with --machine or --item, selects a single log.
 
     For the output of a pod, use `decube logs`.
 
@@ -76,7 +77,9 @@ def logs(
         query["tail"] = str(tail)
     if attempt:
         query["attempt"] = str(attempt)
-    return print_log(job_client(server), run, LogSelection(step, machine, query), follow=follow)
+    return print_log(
+        job_client(server), run, LogSelection(step, machine, query, item), follow=follow
+    )
 
 
 def print_log(client: RestClient, run: str, selection: LogSelection, *, follow: bool) -> int:
@@ -84,8 +87,8 @@ def print_log(client: RestClient, run: str, selection: LogSelection, *, follow: 
     run_id = parse_run_id(run, pointer="jobs logs")
     if _is_workflow(client, run_id):
         return _print_step_logs(client, run_id, selection, follow=follow)
-    if selection.step or selection.machine:
-        raise Invalid(f"run {run_id} has no steps: omit --step and --machine", field="step")
+    if selection.step or selection.machine or selection.item:
+        raise Invalid(f"run {run_id} has no steps: omit --step, --machine and --item", field="step")
     stream = LogStream(client, run_id, selection.query, LogPrinter(sys.stdout))
     try:
         if follow:

@@ -32,3 +32,18 @@ def format_value(value: object) -> str:
     if isinstance(value, dict):
         return ", ".join(f"{name}={escape_controls(str(item))}" for name, item in value.items())
     return escape_controls(", ".join(map(str, value)) if isinstance(value, list) else str(value))
+
+
+def describe_constraints(parameter: Object) -> str:
+    """Describe the values that a parameter accepts; "" if it accepts any string."""
+    kind = parameter.get("type", "string")
+    constraints = [] if kind == "string" else [kind]
+    if choices := parameter.get("choices"):
+        constraints.append(f"one of {', '.join(choices)}")
+    if pattern := parameter.get("pattern"):
+        constraints.append(f"must match {pattern}")
+    if parameter.get("secret"):
+        constraints.append("secret")
+    if (default := parameter.get("default")) is not None:
+        constraints.append(f"default {default!r}")
+    return "; ".join(constraints)

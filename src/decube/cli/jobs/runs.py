@@ -1,4 +1,4 @@
-"""`decube jobs runs`, `status`, `cancel` and `retry`."""
+"""`decube jobs runs`, `status` and `cancel`."""
 
 from collections.abc import Sequence
 from typing import Annotated, Any, Final
@@ -23,8 +23,7 @@ from decube.cli.terminal.output import format_size, print_line, print_separator
 from decube.cli.terminal.table import Columns, escape_controls
 from decube.client.rest import RestClient
 from decube.client.routes import RUNS, USER
-from decube.kit.errors import Conflict, Denied, Invalid, NotFound
-from decube.model.names import quoted
+from decube.kit.errors import Denied, Invalid, NotFound
 from decube.model.qualified_names import namespace_of
 
 _NOT_IN_STATUS: Final = ("attempts", "files", "is_workflow", "resource_version")
@@ -104,7 +103,7 @@ def runs(
     job: Annotated[str, Parameter(help="Only runs of this job."), ALLOW_EMPTY] = "",
     state: Annotated[
         str,
-        Parameter(help="Only runs in this state, such as running or in_doubt."),
+        Parameter(help="Only runs in this state, such as running, awaiting_approval or in_doubt."),
         ALLOW_EMPTY,
     ] = "",
     user: Annotated[str, Parameter(help="Only runs of this user."), ALLOW_EMPTY] = "",
@@ -126,6 +125,7 @@ def runs(
         decube jobs runs --mine
         decube jobs runs --job backup --state failed
         decube jobs runs --namespace shop --selector tier=web
+        decube jobs runs --state awaiting_approval
     """
     client = job_client(server)
     if mine:
@@ -195,7 +195,7 @@ def cancel(
         decube jobs cancel --in-doubt
     """
     query = {"force": "true"} if force else {}
-    identities = _select_runs(runs, server, in_doubt=in_doubt)
+    identities = select_runs(runs, server, in_doubt=in_doubt)
     client = job_client(server)
     codes = []
     for run in identities:
@@ -212,52 +212,7 @@ def cancel(
     return codes[0] if codes else 0
 
 
-def retry(
-    *runs: str,
-    from_failed: Annotated[
-        bool, Parameter(negative=(), help="Keep the results of a workflow's successful steps.")
-    ] = False,
-    in_doubt: InDoubt = False,
-    server: JobServer = JobServer(),
-    output: Output = "table",
-) -> int:
-    """Run finished runs again, with the same parameters. Prints the new ids.
-
-    A run that waits for a decision after a restore or a promotion ends as LOST,
-    and the new one takes its place.
-
-    For example:
-
-        decube jobs retry 1851234567890123456
-        decube jobs retry 1851234567890123456 --from-failed
-        decube jobs retry --in-doubt
-    """
-    if argument := next((word for word in runs if "=" in word), ""):
-        # Otherwise the old value would run, with its approval, before this word is rejected.
-        raise Invalid(
-            f"a retry keeps the parameters of its run, so it cannot take {quoted(argument)}",
-            field="run",
-            hint="`decube jobs run JOB NAME=VALUE` starts a run with other values",
-        )
-    query = {"from_failed": "true"} if from_failed else {}
-    identities = _select_runs(runs, server, in_doubt=in_doubt)
-    client = job_client(server)
-    codes = []
-    for run in identities:
-        try:
-            queued = client.call("POST", f"{RUN.path(run)}/retry", query=query)["run"]
-        except (Conflict, Denied, Invalid, NotFound) as error:
-            codes.append(report_error(error))
-            continue
-        if output == "table":
-            print_line(queued["id"])
-        else:
-            print_separator(output, len(identities))
-            RUN.print_item(queued, output)
-    return codes[0] if codes else 0
-
-
-def _select_runs(runs: Sequence[str], server: JobServer, *, in_doubt: bool) -> Sequence[str]:
+def select_runs(runs: Sequence[str], server: JobServer, *, in_doubt: bool) -> Sequence[str]:
     """Return the given run ids or, with `in_doubt`, runs whose outcome a rollback lost."""
     if not in_doubt:
         return RUN.parse_all(runs)

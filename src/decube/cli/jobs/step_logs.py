@@ -1,4 +1,4 @@
-"""Prints the logs of a workflow's steps, each line after its step and machine.
+"""Prints the logs of a workflow's steps, each line after its step and its machine or item.
 
 Finished logs are printed one after another, in the order of the steps. Each log that still grows
 is followed by a thread.
@@ -11,13 +11,14 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TextIO
 
 from decube.cli.jobs.log_stream import LogStream
-from decube.cli.jobs.workflow import StepEntry, Workflow
+from decube.cli.jobs.workflow import StepEntry, Workflow, has_several_runs, run_label
 from decube.cli.resources import Object
 from decube.cli.terminal.errors import exit_code_for_error, report
 from decube.cli.terminal.live_region import LiveRegion
 from decube.cli.terminal.log_printer import LogPrinter
 from decube.client.rest import RestClient
 from decube.kit.errors import DecubeError, Invalid, NotFound
+from decube.model.names import quoted
 
 _STREAMS_MAX: Final = 32
 """Further logs wait until one of these has ended."""
@@ -34,11 +35,12 @@ class StepLog(NamedTuple):
 
 @dataclass(frozen=True)
 class LogSelection:
-    """Selects logs by step and machine; "" selects all. `query` selects a part of each log."""
+    """Selects logs by step, machine and item; "" selects all. `query` selects a part of each."""
 
     step: str = ""
     machine: str = ""
     query: dict[str, str] = field(default_factory=dict)
+    item: str = ""
 
     def validate(self, workflow: Workflow) -> None:
         """Raise `NotFound` or `Invalid` if the selection can never match a log."""
@@ -46,7 +48,16 @@ class LogSelection:
         if self.step and workflow.find(self.step).step["kind"] == "approval":
             raise Invalid(f"step {self.step} is an approval, and has no log", field="step")
         if "attempt" in self.query and not self.is_single(workflow):
-            raise Invalid("--attempt needs one log: add --step, and --machine", field="attempt")
+            raise Invalid(
+                "--attempt needs one log: add --step, and --machine or --item", field="attempt"
+            )
+        items = {run.get("item") for entry in workflow.entries() for run in entry.step["runs"]}
+        if self.item and self.item not in items and self.is_over(workflow):
+            raise NotFound(
+                f"run {run_id} has no item {quoted(self.item)}",
+                field="item",
+                hint=f"`decube jobs steps {run_id}` shows the items",
+            )
         machines = {
             run["executor"] for entry in self._entries(workflow) for run in entry.step["runs"]
         }
@@ -64,7 +75,8 @@ class LogSelection:
         if not self.step:
             return False
         step = workflow.find(self.step).step
-        return step["kind"] != "workflow" and (bool(self.machine) or not step["is_fan_out"])
+        key = self.machine if step["is_fan_out"] else self.item
+        return step["kind"] != "workflow" and (bool(key) or not has_several_runs(step))
 
     def is_over(self, workflow: Workflow) -> bool:
         """Return whether no further log can match."""
@@ -73,10 +85,19 @@ class LogSelection:
 
     def logs(self, workflow: Workflow) -> Iterator[StepLog]:
         """Yield the selected logs that have begun."""
+        of_item: set[str] = set()  # with the runs of the workflows that the item has started
+        for entry in workflow.entries():
+            of_item.update(
+                run["id"]
+                for run in entry.step["runs"]
+                if run.get("item") == self.item or entry.run_id in of_item
+            )
         for path, _, step in self._entries(workflow):
             for run in step["runs"] if step["kind"] != "workflow" else ():
-                if run["id"] and run["attempt"] and self.machine in ("", run["executor"]):
-                    yield StepLog(f"{path}/{run['executor']}" if step["is_fan_out"] else path, run)
+                is_selected = not self.item or run["id"] in of_item
+                if is_selected and run["attempt"] and self.machine in ("", run["executor"]):
+                    label = f"/{run_label(step, run)}" if has_several_runs(step) else ""
+                    yield StepLog(path + label, run)
 
     def _entries(self, workflow: Workflow) -> list[StepEntry]:
         prefix = f"{self.step}/" if self.step else ""

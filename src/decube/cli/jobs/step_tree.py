@@ -7,11 +7,12 @@ deploy    RUNNING    2s    1 of 2 machines succeeded
 └─ web-2  RUNNING    2s
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from datetime import datetime
 from typing import Final, NamedTuple, TextIO
 
-from decube.cli.jobs.workflow import Workflow
+from decube.cli.jobs.approval_requests import approval_requests
+from decube.cli.jobs.workflow import Workflow, has_several_runs, run_label
 from decube.cli.resources import Object
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.live_region import LiveRegion
@@ -40,7 +41,7 @@ class _Branches(NamedTuple):
 
 
 class TreeRow(NamedTuple):
-    """A step or one machine of a step. `label` is its name after the branches of the tree."""
+    """A step, or its run for one machine or item. `label` is its name, with the branches."""
 
     path: str
     label: str
@@ -54,7 +55,7 @@ class TreeRow(NamedTuple):
 
 
 def tree_rows(workflow: Workflow, now: datetime) -> list[TreeRow]:
-    """Return a row for each step, followed by its machines or its nested steps."""
+    """Return a row for each step, followed by its machines, items or nested steps."""
     return [row for step in workflow.steps for row in _step_rows(step, now)]
 
 
@@ -74,11 +75,16 @@ def _now() -> datetime:
 def _step_rows(step: Object, now: datetime) -> list[TreeRow]:
     name = step["name"]
     subtrees = [_step_rows(nested, now) for nested in step.get("steps", ())]
-    if step["is_fan_out"]:
-        subtrees = [[_machine_row(run, now)] for run in step["runs"]]
+    if has_several_runs(step):
+        subtrees = [_run_rows(run_label(step, run), run, now) for run in step["runs"]]
+    root = TreeRow(name, name, _state_of(step), _elapsed(step, now), _describe_step(step))
+    return _with_subtrees(root, subtrees)
+
+
+def _with_subtrees(root: TreeRow, subtrees: Sequence[Sequence[TreeRow]]) -> list[TreeRow]:
     is_unicode = can_stdout_encode("├")
     branches = _Branches("├─ ", "└─ ", "│  ") if is_unicode else _Branches("|- ", "`- ", "|  ")
-    rows = [TreeRow(name, name, _state_of(step), _elapsed(step, now), _describe_step(step))]
+    rows, name = [root], root.path
     for number, subtree in enumerate(subtrees, start=1):
         is_last = number == len(subtrees)
         first, rest = (branches.last, "   ") if is_last else (branches.middle, branches.trunk)
@@ -89,14 +95,18 @@ def _step_rows(step: Object, now: datetime) -> list[TreeRow]:
     return rows
 
 
-def _machine_row(run: Object, now: datetime) -> TreeRow:
-    machine = run["executor"]
-    return TreeRow(machine, machine, run["state"], _elapsed(run, now), _join(*_run_details(run)))
+def _run_rows(label: str, run: Object, now: datetime) -> list[TreeRow]:
+    machine = f"on {run['executor']}" if run.get("item") and run["executor"] else ""
+    details = _join(machine, *_run_details(run))
+    root = TreeRow(label, label, run["state"], _elapsed(run, now), details)
+    return _with_subtrees(root, [_step_rows(nested, now) for nested in run.get("steps", ())])
 
 
 def _state_of(step: Object) -> str:
     """Return the state of a step, which is PENDING as long as its only run is."""
-    is_pending = not step["is_fan_out"] and any(run["state"] == "PENDING" for run in step["runs"])
+    is_pending = [run["state"] for run in step["runs"]] == ["PENDING"] and not has_several_runs(
+        step
+    )
     return "PENDING" if is_pending and step["state"] == "RUNNING" else str(step["state"])
 
 
@@ -115,10 +125,11 @@ def _describe_step(step: Object) -> str:
         details = [f"after {', '.join(step['needs'])}", when]
     elif step["approval"]:
         details = [_describe_approval(step)]
-    elif step["is_fan_out"] and runs and not step["reason"]:
+    elif has_several_runs(step) and runs and not step["reason"]:
         succeeded = sum(run["state"] == "SUCCEEDED" for run in runs)
-        details = [f"{succeeded} of {len(runs)} machines succeeded"]
-    elif runs and not step["is_fan_out"]:
+        units = "machines" if step["is_fan_out"] else "items"
+        details = [f"{succeeded} of {len(runs)} {units} succeeded"]
+    elif runs and not has_several_runs(step):
         run = {**runs[0], "reason": runs[0]["reason"] or step["reason"]}
         details = [run["executor"] and f"on {run['executor']}", *_run_details(run)]
     if step["allow_failure"] and step["state"] in FAILED_RUN_STATES:
@@ -131,7 +142,8 @@ def _describe_approval(step: Object) -> str:
     if approval["decided_by"]:
         verb = "approved" if step["state"] == "SUCCEEDED" else "rejected"
         comment = f": {approval['comment']}" if approval["comment"] else ""
-        return f"{verb} by {approval['decided_by']}{comment}"
+        values = " ".join(map("=".join, approval.get("values", {}).items()))
+        return f"{verb} by {approval['decided_by']}{values and f' with {values}'}{comment}"
     if step["state"] != "AWAITING_APPROVAL":
         return str(step["reason"])
     deadline = approval["expires_at"] and f"until {approval['expires_at'].partition('.')[0]}Z"
@@ -149,23 +161,10 @@ def _join(*details: str) -> str:
 
 def _obstacles(workflow: Workflow) -> Sequence[tuple[str, str | None]]:
     """Return what a run waits for, such as approvals or a limit, as messages with hints."""
-    run, requests = workflow.run, list(_approval_requests(workflow))
+    run, requests = workflow.run, list(approval_requests(workflow))
     if requests or run["finished_at"] or not run["reason"]:
         return requests
     return [(f"it waits: {escape_controls(run['reason'])}", None)]
-
-
-def _approval_requests(workflow: Workflow) -> Iterator[tuple[str, str]]:
-    """Yield a message and a hint for each step that waits for an approval."""
-    for path, _, step in workflow.entries():
-        if step["state"] == "AWAITING_APPROVAL":
-            message = escape_controls(step["approval"]["message"])
-            groups = escape_controls(" or ".join(step["approval"]["groups"]))
-            command = f"decube jobs approve {workflow.run['id']} {path}"
-            yield (
-                f"step {path} awaits approval{f': {message}' if message else ''}",
-                f"a member of {groups} decides: `{command}`, or `reject`",
-            )
 
 
 def format_live_tree(rows: Sequence[TreeRow], width: int, height: int | None) -> list[str]:

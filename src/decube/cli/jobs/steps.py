@@ -6,6 +6,7 @@ from typing import Annotated, Literal, TextIO
 
 from cyclopts import Parameter
 
+from decube.cli.jobs.arguments import parse_arguments
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.namespaces import (
     JobServer,
@@ -16,6 +17,7 @@ from decube.cli.jobs.step_tree import StepProgress, print_tree
 from decube.cli.jobs.workflow import StepEntry, Workflow, poll_workflow, read_workflow
 from decube.cli.options import Output
 from decube.cli.parsing.values import ALLOW_EMPTY
+from decube.cli.resources import Object
 from decube.cli.terminal.live_region import can_redraw
 from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.client.rest import RestClient
@@ -44,7 +46,7 @@ def steps(
     server: JobServer = JobServer(),
     output: Output = "table",
 ) -> int:
-    """Show the steps of a workflow's run, with the result of each machine.
+    """Show the steps of a workflow's run, with the result of each machine and item.
 
     With --watch a terminal shows a live tree, and a pipe gets a line for each
     change. `-o name` prints the runs of the steps.
@@ -71,7 +73,7 @@ def approve(
     run: str,
     step: StepName = "",
     /,
-    *,
+    *values: Annotated[str, Parameter(help="What the approval asks for, as NAME=VALUE.")],
     comment: Comment = "",
     server: JobServer = JobServer(),
     output: Output = "table",
@@ -80,13 +82,20 @@ def approve(
 
     You need the role edit and must be a member of a group that the step names, and
     somebody else must have started the run. Exit code 5 if no step awaits approval.
+    `decube jobs steps` shows what you approve, and which values the step asks for.
 
     For example:
 
         decube jobs approve 1851234567890123456
         decube jobs approve 1851234567890123456 production -m "tested on staging"
+        decube jobs approve 1851234567890123456 percent=10 ticket=OPS-7
     """
-    _decide(job_client(server), run, step, "approve", comment=comment, output=output)
+    if "=" in step:  # no step has such a name
+        step, values = "", (step, *values)
+    body: Object = {"comment": comment}
+    if values:  # Servers of 0.1 reject the field.
+        body["values"] = parse_arguments(values)
+    _decide(job_client(server), run, step, "approve", body=body, output=output)
 
 
 def reject(
@@ -107,7 +116,7 @@ def reject(
 
         decube jobs reject 1851234567890123456 -m "not before the sale ends"
     """
-    _decide(job_client(server), run, step, "reject", comment=comment, output=output)
+    _decide(job_client(server), run, step, "reject", body={"comment": comment}, output=output)
 
 
 def follow_workflow(
@@ -155,7 +164,7 @@ def _decide(
     path: str,
     decision: Literal["approve", "reject"],
     *,
-    comment: str,
+    body: Object,
     output: OutputFormat,
 ) -> None:
     try:
@@ -170,7 +179,7 @@ def _decide(
         ) from denial
     entry = workflow.find(path) if path else _only_awaiting_step(workflow)
     route = f"{RUN.path(entry.run_id)}/steps/{entry.step['name']}/{decision}"
-    response = client.call("POST", route, body={"comment": comment})
+    response = client.call("POST", route, body=body)
     if output == "table":
         verb = "approved" if decision == "approve" else "rejected"
         print_line(f"step {entry.path} of run {workflow.run['id']} {verb}")

@@ -6,10 +6,12 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from decube.cli.resources import Object
+from decube.cli.terminal.table import escape_controls
 from decube.client.rest import RestClient
 from decube.client.routes import RUNS
 from decube.kit.errors import Exhausted, NotFound, NotLeader, Unavailable
 
+_LABEL_LENGTH_MAX: Final = 40
 _POLL_S_MIN: Final = 0.1
 _POLL_S_MAX: Final = 1.0
 
@@ -23,7 +25,10 @@ class StepEntry(NamedTuple):
 
 
 class Workflow(NamedTuple):
-    """A run and its steps, as the API returns them. A step that is a workflow also has `steps`."""
+    """A run and its steps, as the API returns them. A step that is a workflow also has `steps`.
+
+    In a loop, each of its runs has them instead.
+    """
 
     run: Object
     steps: list[Object]
@@ -50,16 +55,33 @@ def _walk(run_id: str, steps: Sequence[Object], prefix: str) -> Iterator[StepEnt
         yield StepEntry(path, run_id, step)
         if "steps" in step:
             yield from _walk(step["runs"][0]["id"], step["steps"], f"{path}/")
+        for run in step["runs"]:
+            yield from _walk(run["id"], run.get("steps", ()), f"{path}/{run_label(step, run)}/")
+
+
+def has_several_runs(step: Object) -> bool:
+    """Return whether a step is a fan-out or a loop. Servers of 0.1 know no loops."""
+    return bool(step["is_fan_out"] or step.get("is_loop"))
+
+
+def run_label(step: Object, run: Object) -> str:
+    """Return the machine or the item of a step's run, short and safe for a terminal."""
+    label = escape_controls(run["item"] if step.get("is_loop") else run["executor"])
+    if len(label) <= _LABEL_LENGTH_MAX or not step.get("is_loop"):
+        return label
+    return f"{label[:_LABEL_LENGTH_MAX]}...#{step['runs'].index(run)}"
 
 
 def read_workflow(client: RestClient, run_id: str) -> Workflow:
     """Read a run and its steps; a run of another job has none. Raises `DecubeError`."""
     response = client.call("GET", f"{RUNS}/{run_id}/steps")
     for step in response["steps"]:
-        if step["kind"] == "workflow" and step["runs"] and (nested := step["runs"][0]["id"]):
-            # The history can drop a step's run before the workflow's.
-            with suppress(NotFound):
-                step["steps"] = read_workflow(client, nested).steps
+        for run in step["runs"] if step["kind"] == "workflow" else ():
+            if run["id"]:
+                # The history can drop a step's run before the workflow's.
+                with suppress(NotFound):
+                    nested = read_workflow(client, run["id"]).steps
+                    (run if step.get("is_loop") else step)["steps"] = nested
     return Workflow(response["run"], response["steps"])
 
 

@@ -166,7 +166,9 @@ class RunRpcHandlers:
     async def retry_run(self, request: pb.RetryRunRequest, caller: Caller) -> pb.RunResponse:
         """Queue a finished run again."""
         user, workflows = self._user_of(caller), self._services.workflows
-        run = await workflows.retry(request.id, user, is_from_failed=request.from_failed)
+        run = await workflows.retry(
+            request.id, user, is_from_failed=request.from_failed, from_step=request.from_step
+        )
         return self._to_response(run)
 
     async def list_run_steps(
@@ -192,7 +194,9 @@ class RunRpcHandlers:
         self, request: pb.DecideStepRequest, caller: Caller, *, is_approved: bool
     ) -> pb.RunStepsResponse:
         caller.object_name = f"{request.id}/{request.step}"[:_AUDITED_NAME_LENGTH_MAX]
-        decision = Decision(request.step, self._user_of(caller), is_approved, request.comment)
+        decision = Decision(
+            request.step, self._user_of(caller), is_approved, request.comment, dict(request.values)
+        )
         return await self._to_steps_response(
             await self._services.workflows.decide(request.id, decision)
         )

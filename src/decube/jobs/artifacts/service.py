@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from decube.access.users import ADMINISTRATORS
 from decube.jobs.artifacts.storage import uploads_of, validate_digest
+from decube.jobs.definitions.steps import directory_of
 from decube.jobs.file_names import file_name_error
 from decube.jobs.runs.states import StaleAttempt, can_be_adopted, is_dispatched
 from decube.jobs.runs.storage import RunUpdate
@@ -174,7 +175,7 @@ class ArtifactService:
             _require_executor(run, executor)
             if run.status.attempt != artifacts.attempt:
                 raise StaleAttempt(f"attempt {artifacts.attempt} of run {run_id} is over")
-            return replace(run, status=replace(run.status, outputs=outputs, files=artifacts.files))
+            return _with_artifacts(run, artifacts, outputs)
 
         await self._runs.update(RunUpdate(run_id, with_artifacts))
 
@@ -189,8 +190,7 @@ class ArtifactService:
             def with_artifacts(run: Run) -> Run:
                 if not can_be_adopted(run, artifacts.attempt):
                     return run
-                status = replace(run.status, outputs=outputs, files=artifacts.files)
-                return replace(run, status=status)
+                return _with_artifacts(run, artifacts, outputs)
 
             await self._runs.update(RunUpdate(run_id, with_artifacts))
         except DecubeError as error:
@@ -216,15 +216,24 @@ class ArtifactService:
         return mask_values(outputs, [variables.get(name, "") for name in run.spec.secret_names])
 
 
+def _with_artifacts(run: Run, reported: Artifacts, outputs: dict[str, str]) -> Run:
+    """Return a run with what its executor has reported. `outputs` were masked once more."""
+    masked = None
+    if reported.masked_outputs is not None:
+        known = set(reported.masked_outputs)
+        masked = tuple(
+            name for name in outputs if name in known or outputs[name] != reported.outputs[name]
+        )
+    status = replace(run.status, outputs=outputs, files=reported.files, masked_outputs=masked)
+    return replace(run, status=status)
+
+
 def _producers_of(workflow: Run) -> Iterator[tuple[str, str]]:
     """Yield the directory and the id of each run of a step that can have result files."""
     for step, status in zip(workflow.spec.steps, workflow.status.steps, strict=False):
-        for child in status.runs:
+        for index, child in enumerate(status.runs):
             if child.id and (step.results or step.job):
-                yield (
-                    f"{step.name}/{child.executor}/" if step.fan_out else f"{step.name}/",
-                    child.id,
-                )
+                yield f"{step.name}/{directory_of(step, index, child.executor)}", child.id
 
 
 def _require_executor(run: Run, executor: str) -> None:

@@ -11,6 +11,7 @@ from decube.jobs.definitions.listing import list_query
 from decube.jobs.definitions.secrets import JOB_SECRETS
 from decube.jobs.definitions.step_jobs import read_step_jobs
 from decube.jobs.definitions.step_validation import steps_weight, validate_steps
+from decube.jobs.definitions.steps import needs_newer_release
 from decube.jobs.definitions.validation import (
     parameters_weight,
     validate_definition,
@@ -48,6 +49,7 @@ JOBS: Final = Kind(
     check_name=validate_qualified_job_name,
     fields={"namespace": namespace_of_object},
     namespace_of=namespace_of_object,
+    needs_newer_release=lambda job: needs_newer_release(job.spec),
 )
 _NO_NAMESPACE: Final = Namespace("")
 _CLOCK: Final = SystemClock()

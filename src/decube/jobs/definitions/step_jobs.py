@@ -14,8 +14,16 @@ from msgspec.structs import replace
 
 from decube.jobs.definitions.arguments import value_error
 from decube.jobs.definitions.artifacts import validate_runtime
+from decube.jobs.definitions.step_items import parse_items, validate_items
 from decube.jobs.definitions.step_validation import errors_of_step, reject_fields
-from decube.jobs.definitions.steps import OVERRIDES, jobs_named_by, task_of_step, variable_of
+from decube.jobs.definitions.steps import (
+    OVERRIDES,
+    jobs_named_by,
+    task_of_step,
+    values_declared_by,
+    variable_of,
+    variables_set_by,
+)
 from decube.jobs.file_names import is_declared
 from decube.jobs.namespaces import beside, short_name
 from decube.jobs.types import JobSpec, StepJob
@@ -26,7 +34,7 @@ from decube.model.names import quoted
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
-    from decube.jobs.types import Job, Parameter, Step
+    from decube.jobs.types import ForEach, Job, Parameter, Step
 
     GetJob = Callable[[str], Awaitable[Job]]
 
@@ -115,13 +123,16 @@ def _validate_products(step: Step, spec: JobSpec, jobs: Mapping[str, StepJob]) -
     """Raise `Invalid` if a step uses a value or file that the earlier step does not declare."""
     uses = [("inputs", taken.step, taken.value, taken.file) for taken in step.inputs]
     uses += [("conditions", test.step, test.value, "") for test in step.conditions]
+    if step.for_each is not None:
+        uses.append(("for_each", step.for_each.step, step.for_each.value, ""))
     steps = {other.name: other for other in spec.steps}
     for field, producer, value, file in uses:
         if not value and not file:
             continue
         task = task_of_step(steps[producer], spec, jobs)
-        if value and value not in task.outputs:
-            raise Invalid(f"step {producer} has no {quoted(value)} in its outputs", field=field)
+        if value and value not in values_declared_by(steps[producer], jobs):
+            source = "approval.parameters" if steps[producer].approval else "outputs"
+            raise Invalid(f"step {producer} has no {quoted(value)} in its {source}", field=field)
         if file and not is_declared(file, task.results):
             raise Invalid(f"step {producer} has no {quoted(file)} in its results", field=field)
 
@@ -133,8 +144,7 @@ def _validate_runtime_of(step: Step, spec: JobSpec, jobs: Mapping[str, StepJob])
     if step.job:
         parameters = jobs[step.job].spec.env_vars.args
     else:
-        own = {*step.arguments, *map(variable_of, step.inputs)}
-        replaced = own - {taken.parameter for taken in step.inputs}
+        replaced = variables_set_by(step) - {taken.parameter for taken in step.inputs}
         parameters = tuple(given for given in spec.env_vars.args if given.name not in replaced)
     files = (taken.file for taken in step.inputs if taken.file)
     validate_runtime(task_of_step(step, spec, jobs), parameters, files)
@@ -155,6 +165,9 @@ def _validate_call(step: Step, spec: JobSpec, jobs: Mapping[str, StepJob]) -> No
     if unknown := sorted(given.keys() - {parameter.name for parameter in job.env_vars.args}):
         field = "arguments" if unknown[0] in step.arguments else "inputs"
         raise Invalid(f"job {step.job} has no parameter {unknown[0]}", field=field)
+    if step.for_each is not None:
+        _validate_loop_of_job(step, step.for_each, jobs)
+        given |= dict.fromkeys((step.for_each.name, step.for_each.index_name), "text")
     available = {name: _kind_of(parameter) for name, parameter in own.items()} | given
     for parameter in job.env_vars.args:
         _validate_argument(step, parameter, available.get(parameter.name))
@@ -166,6 +179,26 @@ def _validate_call(step: Step, spec: JobSpec, jobs: Mapping[str, StepJob]) -> No
                     "rename it",
                     field="job",
                 )
+
+
+def _validate_loop_of_job(step: Step, loop: ForEach, jobs: Mapping[str, StepJob]) -> None:
+    """Raise `Invalid` unless a job can take the items of a loop."""
+    declared = {parameter.name: parameter for parameter in jobs[step.job].spec.env_vars.args}
+    if loop.name not in declared:
+        raise Invalid(
+            f"job {step.job} has no parameter {loop.name}: set for_each.name to the one that takes "
+            "the item",
+            field="for_each",
+        )
+    for item in loop.items:
+        if reason := value_error(declared[loop.name], item):
+            raise Invalid(f"parameter {loop.name} of job {step.job} {reason}", field="for_each")
+    reached = jobs_named_by((step,), jobs).values()
+    if any(inner.approval for job in reached for inner in job.spec.steps):
+        raise Invalid(
+            f"job {step.job} has an approval, which a loop cannot repeat: ask before the loop",
+            field="for_each",
+        )
 
 
 def _validate_labels(step: Step, job: JobSpec) -> None:
@@ -208,12 +241,15 @@ def validate_passed_arguments(
     Of a step with conditions, only secrets are validated now, because it may not run.
     """
     for step in spec.steps:
+        if (loop := step.for_each) and loop.parameter in arguments and not step.conditions:
+            _validate_listed_items(step, loop, jobs, arguments[loop.parameter])
         if not step.job:
             continue
         job = jobs[step.job].spec
-        known = {**arguments, **step.arguments}
+        own = variables_set_by(step)
+        known = {name: value for name, value in arguments.items() if name not in own}
+        known |= step.arguments
         for taken in step.inputs:
-            known.pop(variable_of(taken), None)
             if taken.parameter in arguments:
                 known[variable_of(taken)] = arguments[taken.parameter]
         passed = {}
@@ -226,3 +262,17 @@ def validate_passed_arguments(
                 raise Invalid(f"step {step.name}: {subject} {reason}", field=parameter.name)
             passed[parameter.name] = value
         validate_passed_arguments(job, jobs, passed)
+
+
+def _validate_listed_items(
+    step: Step, loop: ForEach, jobs: Mapping[str, StepJob], argument: str
+) -> None:
+    """Raise `Invalid` now if a loop would fail on an argument, after earlier steps have run."""
+    subject = f"parameter {loop.parameter}"
+    try:
+        items = parse_items(subject, argument, loop.separator)
+        validate_items(subject, items)
+        if step.job:
+            _validate_loop_of_job(step, replace(loop, items=tuple(items)), jobs)
+    except Invalid as error:
+        raise Invalid(f"step {step.name}: {error.message}", field=loop.parameter) from error

@@ -13,6 +13,7 @@ import msgspec
 
 from decube.access.users import user_name_error
 from decube.jobs.definitions.arguments import match_weight, value_error
+from decube.jobs.definitions.step_items import ITEMS_MAX, validate_items
 from decube.jobs.definitions.steps import (
     EXECUTOR_VARIABLE,
     OVERRIDES,
@@ -20,6 +21,9 @@ from decube.jobs.definitions.steps import (
     WORKFLOW_VARIABLE,
     ancestors_of,
     in_execution_order,
+    limits_of,
+    loop_variables,
+    paired_step,
     task_of_step,
     variable_of,
 )
@@ -27,13 +31,15 @@ from decube.jobs.definitions.validation import (
     GROUPS_MAX,
     SECONDS_MAX,
     VARIABLES_MAX,
+    parameters_weight,
     validate_definition,
+    validate_job,
     validate_job_name,
     validate_parameter_name,
     validate_variable_name,
 )
 from decube.jobs.file_names import file_name_error
-from decube.jobs.types import Job, JobSpec, Parameter
+from decube.jobs.types import EnvVars, Job, JobSpec, Parameter
 from decube.kit.errors import Invalid
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name, quoted
@@ -41,7 +47,7 @@ from decube.model.names import Name, quoted
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from decube.jobs.types import Approval, FanOut, Step, StepCondition, StepInput
+    from decube.jobs.types import Approval, FanOut, ForEach, Step, StepCondition, StepInput
 
 STEPS_MAX: Final = 100
 CONDITIONS_MAX: Final = 20
@@ -49,16 +55,23 @@ MACHINES_MAX: Final = 500
 """The machines of one fan-out."""
 APPROVAL_NOTIFICATIONS_MAX: Final = 40
 """All approvals can start in one transaction, and etcd limits the number of its writes."""
+ASKED_FIELDS: Final = ("name", "description", "required", "type", "choices", "pattern", "default")
+"""The fields of a parameter that an approval supports."""
 TEXT_LENGTH_MAX: Final = 1000
 _STEP_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,62}")
 _END_STATES: Final = ("SUCCEEDED", "FAILED", "CANCELLED", "TIMED_OUT", "LOST", "SKIPPED")
 _STEP_VARIABLES: Final = frozenset({WORKFLOW_VARIABLE, STEP_VARIABLE, EXECUTOR_VARIABLE})
-_EXECUTION_FIELDS: Final = ("fan_out", "arguments", "inputs", "outputs", "results", "requires")
+_EXECUTION_FIELDS: Final = (
+    *("fan_out", "for_each", "arguments", "inputs"),
+    *("outputs", "results", "requires"),
+)
+_SEPARATOR_LENGTH_MAX: Final = 10
 
 
 def validate_steps(spec: JobSpec) -> None:
     """Validate the steps of a job, if it has any. Raises `Invalid`."""
     _validate_approval_receivers(spec)
+    _validate_time_limit(spec)
     if not spec.steps:
         return
     _validate_workflow(spec)
@@ -74,6 +87,9 @@ def validate_steps(spec: JobSpec) -> None:
                 raise Invalid("when is failure, but no step can fail before it", field="when")
             if step.fan_out is not None:
                 _validate_fan_out(step.fan_out, earlier)
+            if step.for_each is not None:
+                reject_fields(step, ("fan_out",), "a step with for_each")
+                _validate_loop(step.for_each, spec, earlier)
             for undone in step.undoes or ():
                 _earlier_step(undone, earlier, "undoes")
             for taken in step.inputs:
@@ -93,6 +109,9 @@ def steps_weight(spec: JobSpec) -> int:
         for condition in step.conditions
         if (pattern := patterns.get(condition.parameter))
     )
+    for asked in (_asked_by(step.approval) for step in spec.steps if step.approval):
+        matches += parameters_weight(asked)
+    matches += sum(len(step.for_each.items) for step in spec.steps if step.for_each)
     return matches + sum(
         len(spec.steps) + len(spec.requires) + len(step.requires) + len(step.inputs)
         for step in spec.steps
@@ -119,6 +138,13 @@ def _validate_workflow(spec: JobSpec) -> None:
     declared |= {secret.name for secret in spec.env_vars.secrets}
     if reserved := sorted(declared & _STEP_VARIABLES):
         raise Invalid(f"env_vars {reserved[0]} is reserved: steps get it", field="env_vars")
+
+
+def _validate_time_limit(spec: JobSpec) -> None:
+    field = "workflow_timeout_seconds"
+    _validate_range(spec.workflow_timeout_seconds, field, 0, SECONDS_MAX)
+    if spec.workflow_timeout_seconds and not spec.steps:
+        raise Invalid(f"a job without steps has no {field}: use timeout_seconds", field=field)
 
 
 def _validate_approval_receivers(spec: JobSpec) -> None:
@@ -194,6 +220,51 @@ def _validate_approval(approval: Approval) -> None:
     _validate_text(approval.message, "approval.message")
     _validate_range(approval.timeout_seconds, "approval.timeout_seconds", 0, SECONDS_MAX)
     _validate_range(approval.valid_seconds, "approval.valid_seconds", 0, SECONDS_MAX)
+    field = "approval.parameters"
+    for parameter in approval.parameters:
+        plain = Parameter(**{name: getattr(parameter, name) for name in ASKED_FIELDS})
+        if parameter != plain or parameter.type == "file":
+            raise Invalid(
+                f"{field} {quoted(parameter.name)} cannot be a secret or a file, and can only have "
+                f"{', '.join(ASKED_FIELDS)}",
+                field=field,
+            )
+    try:
+        validate_job(Job(ObjectMeta(name=Name("step")), _asked_by(approval)))
+    except Invalid as error:
+        message = re.sub(r"^env_vars(\.args)?", field, error.message)
+        raise Invalid(message, field=field) from error
+
+
+def _asked_by(approval: Approval) -> JobSpec:
+    """Return a job with the parameters of an approval, which follow the same rules."""
+    return JobSpec(command=("true",), env_vars=EnvVars(args=approval.parameters))
+
+
+def _validate_loop(loop: ForEach, spec: JobSpec, earlier: Mapping[str, Step]) -> None:
+    field = "for_each"
+    _validate_range(loop.parallel_max, f"{field}.parallel_max", 0, ITEMS_MAX)
+    _validate_range(loop.failures_max, f"{field}.failures_max", 0, ITEMS_MAX)
+    sources = bool(loop.items) + bool(loop.parameter) + bool(loop.step) + bool(loop.items_of)
+    if sources != 1 or bool(loop.step) != bool(loop.value):
+        raise Invalid(
+            f"{field} needs exactly one of items, a parameter, a step with a value, and items_of",
+            field=field,
+        )
+    if loop.separator and (loop.items or loop.items_of):
+        raise Invalid(f"{field}.separator splits only a parameter or a value", field=field)
+    if len(loop.separator) > _SEPARATOR_LENGTH_MAX:
+        message = f"{field}.separator has more than {_SEPARATOR_LENGTH_MAX} characters"
+        raise Invalid(message, field=field)
+    validate_items(field, loop.items)
+    if not loop.items:
+        validate_parameter_name(loop.name, f"{field}.name")
+    if loop.parameter and _referenced_parameter(loop.parameter, spec, field).type == "file":
+        raise Invalid(f"{field} names a file: let a step write its lines to an output", field=field)
+    if loop.step:
+        _earlier_step(loop.step, earlier, field)
+    if loop.items_of and _earlier_step(loop.items_of, earlier, field).for_each is None:
+        raise Invalid(f"{field}.items_of names {loop.items_of}, which is no loop", field=field)
 
 
 def _validate_fan_out(fan_out: FanOut, earlier: Mapping[str, Step]) -> None:
@@ -204,6 +275,8 @@ def _validate_fan_out(fan_out: FanOut, earlier: Mapping[str, Step]) -> None:
     field = "fan_out.machines_of"
     if fan_out.machines_of and _earlier_step(fan_out.machines_of, earlier, field).approval:
         raise Invalid(f"{field} names an approval, which runs on no machine", field=field)
+    if fan_out.machines_of and earlier[fan_out.machines_of].for_each:
+        raise Invalid(f"{field} names a loop: use for_each with items_of", field=field)
 
 
 def _validate_variables(step: Step, spec: JobSpec) -> None:
@@ -214,6 +287,7 @@ def _validate_variables(step: Step, spec: JobSpec) -> None:
     secrets |= {parameter.name for parameter in spec.env_vars.args if parameter.secret}
     variables = [("arguments", name) for name in step.arguments]
     variables += [("inputs", name) for name in map(variable_of, step.inputs) if name]
+    variables += [("for_each.name", name) for name in loop_variables(step)]
     unrestricted = {parameter.name for parameter in spec.env_vars.args if not parameter.choices}
     for taken in step.inputs:
         if taken.parameter in unrestricted:
@@ -246,9 +320,16 @@ def _validate_input(
     producer = _earlier_step(taken.step, earlier, field)
     if taken.file and (reason := file_name_error(taken.file)):
         raise Invalid(f"inputs file {quoted(taken.file)} {reason}", field=field)
-    is_paired = step.fan_out is not None and step.fan_out.machines_of == taken.step
-    if taken.file and taken.name and producer.fan_out is not None and not is_paired:
-        raise Invalid(f"{taken.name} cannot hold the paths of several machines", field=field)
+    if taken.file and taken.name and limits_of(producer) and paired_step(step) != taken.step:
+        units = "machines" if producer.fan_out else "items"
+        raise Invalid(f"{taken.name} cannot hold the paths of several {units}", field=field)
+    if (asked := _asked_parameter(producer, taken.value)) and not asked.choices:
+        validate_parameter_name(variable_of(taken), field)
+
+
+def _asked_parameter(step: Step, name: str) -> Parameter | None:
+    parameters = step.approval.parameters if step.approval else ()
+    return next((parameter for parameter in parameters if parameter.name == name), None)
 
 
 def _validate_condition(
@@ -275,7 +356,11 @@ def _validate_condition(
     if unknown := [state for state in condition.states if state not in _END_STATES]:
         states = ", ".join(_END_STATES)
         raise Invalid(f"no step ends as {quoted(unknown[0])}: use {states}", field=field)
-    if not condition.states and (other.fan_out is not None or other.approval is not None):
+    if asked := _asked_parameter(other, condition.value):
+        _validate_compared_value(asked, condition.equals or condition.not_equals or "")
+    elif other.approval is not None and other.approval.parameters and condition.value:
+        raise Invalid(f"step {other.name} does not ask for {quoted(condition.value)}", field=field)
+    elif not condition.states and (limits_of(other) or other.approval is not None):
         raise Invalid(f"step {other.name} has no single result: test its states", field=field)
     needs_failure = (
         {"SUCCEEDED", "SKIPPED"}.isdisjoint(condition.states)

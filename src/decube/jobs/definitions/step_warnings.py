@@ -4,12 +4,39 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.jobs.definitions.steps import ancestors_of, in_execution_order, waits_for_success
+from decube.jobs.definitions.step_messages import references_in
+from decube.jobs.definitions.steps import (
+    ancestors_of,
+    in_execution_order,
+    paired_step,
+    parameter_types_of,
+    values_declared_by,
+    waits_for_success,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from decube.jobs.types import Step
+    from decube.jobs.types import JobSpec, Step
+
+
+def message_warnings(spec: JobSpec) -> Iterator[str]:
+    """Yield a warning for each reference in the message of an approval that will stay text."""
+    steps, parameters = {step.name: step for step in spec.steps}, parameter_types_of(spec)
+    for step in spec.steps:
+        references = references_in(step.approval.message) if step.approval else ()
+        earlier = ancestors_of(in_execution_order(spec.steps))[step.name] if references else set()
+        for reference in dict.fromkeys(references):
+            source = steps[reference.step] if reference.step in earlier else None
+            if source is None:
+                is_known = not reference.step and reference.name in parameters
+            else:  # The outputs of a job can change.
+                is_known = bool(source.job) or reference.name in values_declared_by(source, {})
+            if not is_known:
+                yield (
+                    f"the message of approval {step.name} shows {reference} as it is written: that "
+                    "is neither a plain parameter nor an output of an earlier step"
+                )
 
 
 def step_warnings(steps: Sequence[Step]) -> Iterator[str]:
@@ -37,9 +64,8 @@ def step_warnings(steps: Sequence[Step]) -> Iterator[str]:
         step.name for step in executed if step.when == "success" and step.name not in guarded
     ]
     for step in steps:
-        has_machines = step.fan_out is not None and step.fan_out.machines_of
         may_undo = step.when == "failure" and step.undoes != ()
-        if may_undo and guarded and unguarded and not (step.needs or has_machines):
+        if may_undo and guarded and unguarded and not (step.needs or paired_step(step)):
             yield (
                 f"step {step.name} has no needs, so it also runs if step {unguarded[0]} fails and "
                 "nothing was approved. If it is a rollback, let it need the steps that it undoes; "

@@ -13,7 +13,15 @@ from decube.kit.errors import Invalid
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from decube.jobs.types import Step, StepInput, StepJob
+    from decube.jobs.types import (
+        FanOut,
+        ForEach,
+        JobSpec,
+        ParameterType,
+        Step,
+        StepInput,
+        StepJob,
+    )
 
 WORKFLOW_VARIABLE: Final = "WORKFLOW_EXECUTION_ID"
 STEP_VARIABLE: Final = "STEP_NAME"
@@ -69,6 +77,22 @@ def ancestors_of(ordered: Sequence[Step]) -> dict[str, set[str]]:
     return ancestors
 
 
+def steps_after_failure(steps: Sequence[Step]) -> set[str]:
+    """Return the steps that react to a failure that is not tolerated, and those that continue."""
+    tolerated = {step.name for step in steps if step.allow_failure}
+    found: set[str] = set()
+    for step in steps:
+        is_first = step.when == "failure" and not tolerated.issuperset(step.needs)
+        if is_first or (step.when == "success" and not found.isdisjoint(step.needs)):
+            found.add(step.name)
+    return found
+
+
+def clean_up_steps(ordered: Sequence[Step]) -> set[str]:
+    """Return the steps that are meant to run after a failure."""
+    return {step.name for step in ordered if step.when != "success"} | steps_after_failure(ordered)
+
+
 def waits_for_success(step: Step, earlier: str) -> bool:
     """Return whether a step is meant to run only if an earlier approval was given.
 
@@ -90,6 +114,56 @@ def task_of_step(step: Step, defaults: Task, jobs: Mapping[str, StepJob]) -> Tas
         fields["image_name"] = step.image_name or base.image_name
         fields |= {"command": step.command, "outputs": step.outputs, "results": step.results}
     return Task(**fields)
+
+
+def limits_of(step: Step) -> FanOut | ForEach | None:
+    """Return the bounds of a step that has a run for each machine or item; None for others."""
+    return step.fan_out or step.for_each
+
+
+def paired_step(step: Step) -> str:
+    """Return the earlier step whose machines or items a step takes, or ""."""
+    if step.for_each is not None:
+        return step.for_each.items_of
+    return step.fan_out.machines_of if step.fan_out else ""
+
+
+def directory_of(step: Step, index: int, machine: str) -> str:
+    """Return the prefix that tells the files of a step's runs apart. An item can be any text."""
+    if step.for_each is not None:
+        return f"{index}/"
+    return f"{machine}/" if step.fan_out else ""
+
+
+def values_declared_by(step: Step, jobs: Mapping[str, StepJob]) -> tuple[str, ...]:
+    """Return the names of the values that later steps can take from a step."""
+    if step.approval is not None:
+        return tuple(parameter.name for parameter in step.approval.parameters)
+    return jobs[step.job].spec.outputs if step.job else step.outputs
+
+
+def parameter_types_of(spec: JobSpec) -> dict[str, ParameterType]:
+    """Return the types of the parameters that conditions and messages can name."""
+    return {declared.name: declared.type for declared in spec.env_vars.args if not declared.secret}
+
+
+def needs_newer_release(*specs: JobSpec) -> bool:
+    """Return whether one of some jobs has a field that servers of 0.1 would silently ignore."""
+    return any(
+        spec.workflow_timeout_seconds
+        or any(step.for_each or (step.approval and step.approval.parameters) for step in spec.steps)
+        for spec in specs
+    )
+
+
+def loop_variables(step: Step) -> tuple[str, ...]:
+    """Return the variables that hold the item of a loop and its index."""
+    return (step.for_each.name, step.for_each.index_name) if step.for_each else ()
+
+
+def variables_set_by(step: Step) -> set[str]:
+    """Return the variables of a step that replace the workflow's parameters of the same name."""
+    return {*step.arguments, *map(variable_of, step.inputs), *loop_variables(step)} - {""}
 
 
 def variable_of(taken: StepInput) -> str:

@@ -5,13 +5,18 @@ from __future__ import annotations
 from datetime import datetime
 from typing import TYPE_CHECKING, NamedTuple
 
+from msgspec.structs import replace
+
+from decube.jobs.runs.approval_subjects import ApprovalSubject
+from decube.jobs.runs.states import awaited_approvals
+
 if TYPE_CHECKING:
     from decube.jobs.runs.types import Run
     from decube.jobs.types import Approval
 
 
 class AwaitedApproval(NamedTuple):
-    """A step that awaits approval."""
+    """A step that awaits approval. Its message has the values that it names."""
 
     step: str
     approval: Approval
@@ -21,11 +26,13 @@ class AwaitedApproval(NamedTuple):
 
 def awaited_approval(run: Run, name: str) -> AwaitedApproval | None:
     """Return the approval of a step, or None if nobody can decide on it now."""
-    if run.status.finished_at or run.status.cancelled_by or run.status.is_in_doubt:
+    if name not in awaited_approvals(run):
         return None
     for step, status in zip(run.spec.steps, run.status.steps, strict=False):
-        if (status.name, status.state) == (name, "AWAITING_APPROVAL") and step.approval is not None:
-            return AwaitedApproval(name, step.approval, status.started_at, status.renewals)
+        if status.name == name and step.approval is not None:
+            message = ApprovalSubject(run, name).message(step.approval.message)
+            approval = replace(step.approval, message=message)
+            return AwaitedApproval(name, approval, status.started_at, status.renewals)
     return None
 
 

@@ -22,7 +22,7 @@ from decube.jobs.runs.index import (
     run_id_of_entry,
 )
 from decube.jobs.runs.indexer import is_index_complete
-from decube.jobs.runs.states import awaits_decision
+from decube.jobs.runs.states import awaited_approvals, awaits_decision
 from decube.jobs.runs.storage import FINISHED_RUNS, RUNS, RunStorage, idempotency_key
 from decube.jobs.runs.transactions import BATCH_MAX
 from decube.jobs.runs.types import Run, State
@@ -48,7 +48,9 @@ PAGE_DEFAULT: Final = 100
 PAGE_MAX: Final = 1000
 IN_DOUBT: Final = "IN_DOUBT"
 """A pseudo-state for filters: the runs that await an operator's decision after a rollback."""
-_STATES: Final = (*get_args(State), IN_DOUBT)
+AWAITING_APPROVAL: Final = "AWAITING_APPROVAL"
+"""Another one: the running workflows with a step on which somebody can decide now."""
+_STATES: Final = (*get_args(State), IN_DOUBT, AWAITING_APPROVAL)
 _SCANNED_RUNS_MAX: Final = 10_000
 """Bounds the work of one list request whose filter matches few runs."""
 _KEY_PAGE_SIZE: Final = 2000
@@ -58,7 +60,7 @@ _REMOVAL_PAGE_SIZE: Final = 21
 """A run has up to six keys, and etcd allows 128 operations."""
 _INDEX_TRUSTED_S: Final = 5.0
 """Verifying the index counts all runs, so the result is reused for this time."""
-_UNFINISHED_STATES: Final = ("PENDING", "ASSIGNED", "RUNNING", "LOST", IN_DOUBT)
+_UNFINISHED_STATES: Final = ("PENDING", "ASSIGNED", "RUNNING", "LOST", IN_DOUBT, AWAITING_APPROVAL)
 _CLOCK: Final = SystemClock()
 
 
@@ -106,6 +108,7 @@ class RunQuery(msgspec.Struct, frozen=True, kw_only=True):
             and (
                 self.state in ("", run.status.state)
                 or (self.state == IN_DOUBT and awaits_decision(run))
+                or (self.state == AWAITING_APPROVAL and bool(awaited_approvals(run)))
             )
             and self.schedule in ("", spec.schedule)
             and self.parent in ("", spec.parent)
@@ -216,7 +219,8 @@ class RunHistory:
         before, cached = query.before.encode(), None
         keys = KeyRange(prefix, prefix + before) if before else KeyRange.prefix(prefix)
         if query.state and prefix == RUNS.prefix() and self._rows_in_state:
-            cached = await self._rows_in_state(query.state, revision)
+            state = "RUNNING" if query.state == AWAITING_APPROVAL else query.state
+            cached = await self._rows_in_state(state, revision)
         if cached is not None:
             pages = _pages_of_rows(cached, keys.end)
         elif prefix.startswith(INDEX_PREFIX):

@@ -9,7 +9,11 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.jobs.definitions.steps import in_execution_order
+from decube.jobs.definitions.steps import (
+    in_execution_order,
+    needs_newer_release,
+    parameter_types_of,
+)
 from decube.jobs.definitions.validation import RECEIVERS_MAX
 from decube.jobs.definitions.webhook_urls import parse_webhook_url
 from decube.jobs.namespaces import namespace_of
@@ -34,6 +38,7 @@ if TYPE_CHECKING:
     from decube.access.users import User
     from decube.jobs.definitions.catalog import JobCatalog
     from decube.jobs.runs.storage import RunStorage
+    from decube.jobs.types import JobSpec, StepJob
     from decube.kit.clock import Clock
     from decube.model.names import Name
     from decube.objects.objects import Companions
@@ -252,10 +257,7 @@ class RunService:
         )
         if job.spec.steps:
             spec = msgspec.structs.replace(
-                spec,
-                is_workflow=True,
-                step_jobs=await catalog.admit_steps(job, user, arguments),
-                steps=in_execution_order(job.spec.steps),
+                as_workflow(spec, job.spec, await catalog.admit_steps(job, user, arguments)),
                 secret_parameters=tuple(secret),
                 earlier_users=request.earlier_users,
             )
@@ -351,6 +353,19 @@ def _read_idempotency_key(run: Run) -> RangeRequest:
 def _with_run_id(run: Run, run_id: Name) -> Run:
     metadata = msgspec.structs.replace(run.metadata, name=run_id)
     return msgspec.structs.replace(run, metadata=metadata)
+
+
+def as_workflow(spec: RunSpec, workflow: JobSpec, jobs: dict[str, StepJob]) -> RunSpec:
+    """Give a run the definition of a workflow, and of the `jobs` that its steps name."""
+    return msgspec.structs.replace(
+        spec,
+        is_workflow=True,
+        steps=in_execution_order(workflow.steps),
+        step_jobs=jobs,
+        parameter_types=parameter_types_of(workflow),
+        workflow_timeout_seconds=workflow.workflow_timeout_seconds,
+        needs_newer_release=needs_newer_release(workflow, *(job.spec for job in jobs.values())),
+    )
 
 
 def concurrency_limits(job: Job, request: RunRequest) -> dict[str, int]:

@@ -250,6 +250,14 @@ def mark_in_doubt(run: Run, cause: str) -> Run:
     return _with_status(run, replace(status, is_in_doubt=True))
 
 
+def awaited_approvals(run: Run) -> list[str]:
+    """Return the steps of a workflow on which somebody can decide now."""
+    status = run.status
+    if status.finished_at or status.cancelled_by or status.is_in_doubt:
+        return []
+    return [step.name for step in status.steps if step.state == "AWAITING_APPROVAL"]
+
+
 def awaits_decision(run: Run) -> bool:
     """Return whether a run left uncertain by a store rollback awaits a user or its executor."""
     status = run.status

@@ -70,6 +70,7 @@ def _kind_of_runs(resource: str) -> Kind[Run]:
         is_namespaced=False,
         check_name=validate_run_id,
         namespace_of=lambda run: namespace_of(run.spec.job),
+        needs_newer_release=lambda run: run.spec.needs_newer_release,
     )
 
 

@@ -10,6 +10,7 @@ from decube.jobs.types import (
     PRIORITY_DEFAULT,
     InputFile,
     Notification,
+    ParameterType,
     Step,
     StepJob,
     StoredFile,
@@ -33,7 +34,7 @@ StepState = Literal[
     "LOST",
     "SKIPPED",
 ]
-"""WAITING: for the steps that it needs, or for its turn in a fan-out."""
+"""WAITING: for the steps that it needs, or for its turn in a fan-out or a loop."""
 
 ATTEMPTS_KEPT_MAX: Final = 20
 
@@ -69,6 +70,7 @@ class StepRun(msgspec.Struct, frozen=True, omit_defaults=True):
 
     `executor` is the machine of a fan-out, or the executor on which the run ended. `outputs` and
     `files` hold only what later steps use. `absent_since` is when the machine was first missed.
+    `item` is that of a loop. `shown` has the other outputs, shortened, if an approval follows.
     """
 
     id: str = ""
@@ -83,16 +85,33 @@ class StepRun(msgspec.Struct, frozen=True, omit_defaults=True):
     files: tuple[StoredFile, ...] = ()
     absent_since: str = ""
     approvals: NestedApprovals | None = None
+    item: str = ""
+    shown: dict[str, str] = {}
+
+    @property
+    def key(self) -> str:
+        """What tells it from the other runs of its step: its item, or else its machine."""
+        return self.item or self.executor
+
+    @property
+    def has_started(self) -> bool:
+        """Whether it has left the queue. A nested workflow has no attempts."""
+        return bool(self.attempt or self.started_at)
+
+    def reset(self) -> StepRun:
+        """Return a waiting run for the same item or machine."""
+        return StepRun(item=self.item) if self.item else StepRun(executor=self.executor)
 
 
 class StepStatus(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The state of a step, with one entry in `runs` for each machine.
+    """The state of a step, with one entry in `runs` for each machine or item.
 
     `is_bypassed`: its conditions skipped it, which does not hold up later steps. `is_clean_up`: it
     started after the workflow was cancelled. `reused_from` is the earlier run of the workflow that
     executed it. `decided_by` and `comment` record the decision on an approval, which expires at
     `valid_until`; `renewals` counts how often it has. `waiting_since` is when a fan-out first found
-    too few machines.
+    too few machines. `values` are what the approver gave. `is_interrupted`: the time limit of the
+    workflow has stopped it, or kept it from starting. `is_empty_loop`: its list had no items.
     """
 
     name: str
@@ -109,6 +128,9 @@ class StepStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     waiting_since: str = ""
     valid_until: str = ""
     renewals: int = 0
+    values: dict[str, str] | None = None
+    is_interrupted: bool = False
+    is_empty_loop: bool = False
 
 
 class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -130,6 +152,8 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     a `step` has the id of that run as its `parent`; it `is_inline` unless the step names another
     job. `held_limits` are the concurrency limits that its ancestors hold. `earlier_users` count as
     requesters of a workflow too: those of retried runs, and the authors of a schedule or trigger.
+    `parameter_types` has its parameters that are not secret. `outer_deadline` is when the workflow
+    around it times out. If it `needs_newer_release`, servers of 0.1 would misread its steps.
     """
 
     job: str = ""
@@ -160,6 +184,10 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     is_inline: bool = False
     held_limits: tuple[str, ...] = ()
     earlier_users: tuple[str, ...] = ()
+    parameter_types: dict[str, ParameterType] = {}
+    workflow_timeout_seconds: int = 0
+    outer_deadline: str = ""
+    needs_newer_release: bool = False
     revision: str = ""
     log_groups: tuple[str, ...] = ()
 
@@ -173,7 +201,8 @@ class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     says that the cause is a missing prerequisite, such as a secret. `attempts` holds recent earlier
     attempts. `slots` are the concurrency slots that the run holds, one per limit. `outputs` and
     `files` are what the current attempt has produced; its executor stores them before its result.
-    `lost_at` is when a run with `on_lost: keep` last became LOST.
+    `masked_outputs` names the outputs in which a secret was masked, if that is known. `lost_at` is
+    when a run with `on_lost: keep` last became LOST.
 
     After a rollback of the store, a run `is_restored` until its executor has registered again. A
     run that `is_in_doubt` may have progressed further than this status says, and is never
@@ -209,6 +238,7 @@ class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     is_aborted: bool = False
     lost_at: str = ""
     is_retried: bool = False
+    masked_outputs: tuple[str, ...] | None = None
 
 
 class Run(Resource, frozen=True, rename="camel", omit_defaults=True):

@@ -3,23 +3,32 @@
 from __future__ import annotations
 
 from datetime import datetime, timedelta
+from types import MappingProxyType
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from msgspec.structs import replace
 
 from decube.access.users import OWNER
+from decube.jobs.definitions.arguments import arguments_weight, resolve_arguments
 from decube.jobs.runs.states import is_finished
 from decube.jobs.runs.types import StepStatus
+from decube.jobs.types import EnvVars, Job, JobSpec
+from decube.jobs.workflows.time_limit import TIME_LIMIT_REASON, TimeLimit
 from decube.kit.errors import Conflict, Denied, Invalid, NotFound
-from decube.model.names import quoted
+from decube.model.metadata import ObjectMeta
+from decube.model.names import Name, quoted
 from decube.model.timestamps import rfc3339_micro
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from decube.access.users import User
     from decube.jobs.runs.types import Run, StepState
     from decube.jobs.types import Approval
 
 COMMENT_LENGTH_MAX: Final = 1000
+_VALUES_BYTES_MAX: Final = 4 << 10
+"""The run's status has the values of up to 100 approvals."""
 _OWNER_HINT: Final = (
     "Other users need access control (`decube access init`); to approve your own runs, publish "
     "the step with `approval: {groups: [system:masters], allow_requester: true}`"
@@ -27,12 +36,13 @@ _OWNER_HINT: Final = (
 
 
 class Decision(NamedTuple):
-    """A user's approval or rejection of a step."""
+    """A user's approval or rejection of a step. `values` are for the approval's parameters."""
 
     step: str
     user: User
     is_approved: bool
     comment: str = ""
+    values: Mapping[str, str] = MappingProxyType({})
 
 
 def deadline_of(approval: Approval, status: StepStatus) -> datetime | None:
@@ -62,10 +72,12 @@ def decide(run: Run, decision: Decision, now: datetime) -> Run:
     _authorize(run, approval, decision)
     status = next((status for status in run.status.steps if status.name == name), StepStatus(name))
     state: StepState = "SUCCEEDED" if decision.is_approved else "FAILED"
-    if (status.state, status.decided_by) == (state, user.name):
-        return run
-    if reason := _closed_reason(run, approval, status, now):
+    is_repeated = (status.state, status.decided_by) == (state, user.name)
+    if not is_repeated and (reason := _closed_reason(run, approval, status, now)):
         raise Conflict(f"step {name} of run {run.metadata.name} awaits no decision: {reason}")
+    values = _values_of(run, approval, status, decision)
+    if is_repeated:
+        return run
     decided = replace(
         status,
         state=state,
@@ -73,12 +85,55 @@ def decide(run: Run, decision: Decision, now: datetime) -> Run:
         reason=f"{'approved' if decision.is_approved else 'rejected'} by {user.name}",
         decided_by=user.name,
         comment=decision.comment,
+        values=values,
         valid_until=end_of_validity(approval, rfc3339_micro(now)) if decision.is_approved else "",
     )
     steps = tuple(decided if other is status else other for other in run.status.steps)
     # The leader sets the next reason, a moment later.
     reason = "" if run.status.reason == f"step {name} {status.reason}" else run.status.reason
     return replace(run, status=replace(run.status, steps=steps, reason=reason))
+
+
+def decision_weight(run: Run, decision: Decision) -> int:
+    """Estimate the CPU cost of validating a decision's values, to decide on a worker thread."""
+    return arguments_weight(_as_job(_approval_of(run, decision.step)), decision.values)
+
+
+def _values_of(
+    run: Run, approval: Approval, status: StepStatus, decision: Decision
+) -> dict[str, str] | None:
+    """Return the values to record, with their defaults. Raises `Invalid` and `Conflict`."""
+    given, names = decision.values, [parameter.name for parameter in approval.parameters]
+    if not decision.is_approved:
+        if given:
+            raise Invalid("a rejection takes no values", field="values")
+        return None
+    if unknown := [name for name in given if name not in names]:
+        raise Invalid(
+            f"unknown parameter {quoted(unknown[0])}: step {status.name} asks for "
+            f"{', '.join(names) or 'no values'}",
+            field=unknown[0],
+        )
+    if not names:
+        return None
+    values = resolve_arguments(_as_job(approval), {**(status.values or {}), **given}).plain
+    size = sum(len(name) + len(value.encode()) for name, value in values.items())
+    if size > _VALUES_BYTES_MAX:
+        raise Invalid(
+            f"the values have {size} bytes, at most {_VALUES_BYTES_MAX} are allowed", field="values"
+        )
+    if status.values not in (None, values):
+        raise Conflict(
+            f"step {status.name} was approved with other values, which steps may have used",
+            hint=f"once the run has ended, `decube jobs retry {run.metadata.name} --from-step "
+            f"{status.name}` asks for new ones",
+        )
+    return values
+
+
+def _as_job(approval: Approval) -> Job:
+    spec = JobSpec(env_vars=EnvVars(args=approval.parameters))
+    return Job(ObjectMeta(name=Name("approval")), spec)
 
 
 def _approval_of(run: Run, name: str) -> Approval:
@@ -113,5 +168,7 @@ def _closed_reason(run: Run, approval: Approval, status: StepStatus, now: dateti
         return "the store went back in time, so retry or cancel the run"
     if status.state == "WAITING":
         return "the steps before it have not ended yet"
+    if TimeLimit(run, now).stops(next(step for step in run.spec.steps if step.name == status.name)):
+        return TIME_LIMIT_REASON
     deadline = deadline_of(approval, status)
     return "it has timed out" if deadline is not None and now >= deadline else ""

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from decube.jobs.runs.types import Run
     from decube.kit.ids import Ids
 
-_SERVER: Final = User(name="system:workflows", method="internal")
+ENGINE_USER: Final = User(name="system:workflows", method="internal")
 _REJECT: Final = Permission("create", "runs/reject")
 _OK: Final = 200
 
@@ -24,7 +24,7 @@ def audit_timeouts(log: AuditLog, ids: Ids, old: Run, new: Run) -> None:
         if step.name in awaited and step.state == "TIMED_OUT":
             entry = log.Entry(
                 request_id=ids.request_id(),
-                user=_SERVER,
+                user=ENGINE_USER,
                 address="",
                 action=Attributes(
                     _REJECT, new.metadata.namespace, f"{new.metadata.name}/{step.name}"

@@ -6,17 +6,24 @@ what its command sees.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
 from decube.jobs.definitions.arguments import ALL_VALUES_BYTES_MAX, resolve_arguments
-from decube.jobs.definitions.steps import in_execution_order, jobs_named_by, task_of_step
+from decube.jobs.definitions.steps import (
+    ancestors_of,
+    clean_up_steps,
+    jobs_named_by,
+    task_of_step,
+    variables_set_by,
+)
 from decube.jobs.namespaces import beside
 from decube.jobs.runs.dispatch.matching import required_features
-from decube.jobs.runs.service import concurrency_limits
+from decube.jobs.runs.service import as_workflow, concurrency_limits
 from decube.jobs.runs.types import Run, RunRequest, RunSpec
 from decube.jobs.types import Job
+from decube.jobs.workflows.conditions import FAILED_STATES
 from decube.jobs.workflows.inputs import StepInputs
 from decube.kit.errors import Invalid
 from decube.model.metadata import ObjectMeta
@@ -27,14 +34,17 @@ if TYPE_CHECKING:
 
     from decube.jobs.runs.types import StepStatus
     from decube.jobs.types import Step
+    from decube.jobs.workflows.inputs import Turn
+
+_FAILURE_VARIABLES: Final = ("FAILED_STEP", "FAILED_STEP_STATE", "FAILED_STEP_REASON")
 
 
 def build_child(
-    parent: Run, step: Step, statuses: Mapping[str, StepStatus], machine: str, metadata: ObjectMeta
+    parent: Run, step: Step, statuses: Mapping[str, StepStatus], turn: Turn, metadata: ObjectMeta
 ) -> Run:
-    """Return the run of a step on `machine`, or on any executor if that is "". Raises `Invalid`."""
+    """Return a run of a step, which is bound to its machine in a fan-out. Raises `Invalid`."""
     workflow = parent.spec
-    inputs = StepInputs(parent, step, statuses, machine)
+    inputs = StepInputs(parent, step, statuses, turn)
     spec = RunSpec(
         job=workflow.job,
         task=task_of_step(step, workflow.task, workflow.step_jobs),
@@ -44,7 +54,7 @@ def build_child(
         user=workflow.user,
         priority=workflow.priority,
         inputs=tuple(inputs.files),
-        executor=machine,
+        executor=turn.entry.executor,
         parent=parent.metadata.name,
         step=step.name,
         is_inline=not step.job,
@@ -52,6 +62,8 @@ def build_child(
     )
     if step.job:
         spec = _as_run_of_job(spec, step.job, parent)
+    if step.name in clean_up_steps(workflow.steps):
+        spec = _with_failure(spec, workflow, step, _failed_step(workflow, step, statuses))
     size = sum(len(name) + len(value.encode()) for name, value in spec.arguments.items())
     if size > ALL_VALUES_BYTES_MAX:
         raise Invalid(
@@ -62,6 +74,35 @@ def build_child(
         spec = replace(spec, features=required_features(spec.task, spec.inputs))
     labels = workflow.step_jobs[step.job].labels if step.job else parent.metadata.labels
     return Run(replace(metadata, namespace=parent.metadata.namespace, labels=labels), spec)
+
+
+def _failed_step(
+    workflow: RunSpec, step: Step, statuses: Mapping[str, StepStatus]
+) -> StepStatus | None:
+    """Return the failure that a step cleans up after: preferably an earlier, untolerated one."""
+    earlier = ancestors_of(workflow.steps)[step.name]
+    failed = [
+        other
+        for other in workflow.steps
+        if statuses[other.name].state in FAILED_STATES
+        and (other.name in earlier or not other.allow_failure)
+    ]
+    failed.sort(key=lambda other: (other.name not in earlier, other.allow_failure))
+    return statuses[failed[0].name] if failed else None
+
+
+def _with_failure(
+    spec: RunSpec, workflow: RunSpec, step: Step, failed: StepStatus | None
+) -> RunSpec:
+    """Add the variables that name a failed step. Parameters with their names keep their values."""
+    values = (failed.name, failed.state, failed.reason.replace("\0", "")) if failed else ("",) * 3
+    variables = dict(zip(_FAILURE_VARIABLES, values, strict=True))
+    # A nested workflow that cleans up has inherited them, which holds until it fails itself.
+    if failed and workflow.parent:
+        own = variables_set_by(step).union(workflow.parameter_types)
+        kept = {name: text for name, text in spec.arguments.items() if name in own}
+        return replace(spec, arguments=spec.arguments | variables | kept)
+    return replace(spec, arguments=variables | spec.arguments)
 
 
 def _as_run_of_job(spec: RunSpec, name: str, parent: Run) -> RunSpec:
@@ -97,10 +138,7 @@ def _as_run_of_job(spec: RunSpec, name: str, parent: Run) -> RunSpec:
     if not named.spec.steps:
         return spec
     return replace(
-        spec,
-        is_workflow=True,
-        steps=in_execution_order(named.spec.steps),
-        step_jobs=jobs_named_by(named.spec.steps, workflow.step_jobs),
+        as_workflow(spec, named.spec, jobs_named_by(named.spec.steps, workflow.step_jobs)),
         secret_parameters=secret,
         held_limits=held,
         earlier_users=workflow.earlier_users,

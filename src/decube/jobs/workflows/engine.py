@@ -20,6 +20,7 @@ from decube.jobs.runs.dispatch.queue import RunClaim, cached_row, run_id_of, run
 from decube.jobs.runs.states import cancel, give_up_pending, is_finished
 from decube.jobs.runs.storage import RunUpdate
 from decube.jobs.runs.types import Run
+from decube.jobs.workflows.audit import ENGINE_USER
 from decube.jobs.workflows.backlog import WorkflowBacklog
 from decube.jobs.workflows.plan import Plan, Snapshot, active_children, plan, plan_weight
 from decube.kit.backoff import BackoffPolicy
@@ -243,9 +244,8 @@ class WorkflowEngine:
 
     async def _stop_children(self, planned: Plan, now: datetime) -> None:
         parent = planned.run.status
-        cancellation = partial(
-            cancel, user=parent.cancelled_by, now=now, is_forced=parent.is_aborted
-        )
+        user = parent.cancelled_by or ENGINE_USER.name  # the latter at the time limit
+        cancellation = partial(cancel, user=user, now=now, is_forced=parent.is_aborted)
         updates = {child: RunUpdate(child, cancellation) for child in planned.cancellations}
         for child, reason in planned.expirations.items():
             expiration = partial(give_up_pending, reason=reason, now=now)

@@ -61,9 +61,7 @@ class ApprovalExpiry:
 
     def _has_started(self, entry: StepRun) -> bool:
         is_reused = entry.id < self._run_id  # ids grow with the time
-        return not is_reused and bool(
-            entry.attempt or entry.started_at or entry.id in self._started
-        )
+        return not is_reused and (entry.has_started or entry.id in self._started)
 
 
 def _end_of(status: StepStatus) -> datetime | None:

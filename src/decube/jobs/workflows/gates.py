@@ -13,7 +13,12 @@ from __future__ import annotations
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from decube.jobs.definitions.steps import ancestors_of, jobs_named_by, waits_for_success
+from decube.jobs.definitions.steps import (
+    ancestors_of,
+    jobs_named_by,
+    paired_step,
+    waits_for_success,
+)
 from decube.jobs.runs.types import NestedApprovals, StepStatus
 from decube.jobs.workflows.conditions import (
     FAILED_STATES,
@@ -91,7 +96,7 @@ class Gates:
         With `is_trusted`, a condition on a step that crashed is not false: it has no result.
         """
         reasons = (
-            evaluate(condition, self._spec.arguments, self._statuses)
+            evaluate(condition, self._spec, self._statuses)
             for condition in step.conditions
             if not is_trusted or self._can_evaluate(condition)
         )
@@ -143,8 +148,7 @@ class Gates:
     def _has_work(self, step: Step) -> bool:
         """Return whether a step has run that a rollback undoes. An alarm always has work."""
         if step.undoes is None:
-            machines_of = step.fan_out.machines_of if step.fan_out else ""
-            return self._has_deployed(self.ancestors[step.name], machines_of)
+            return self._has_deployed(self.ancestors[step.name], paired_step(step))
         return not step.undoes or any(
             has_run(self._statuses[name]) and not self._is_rejected(name) for name in step.undoes
         )
@@ -168,15 +172,15 @@ class Gates:
         has_own_steps = gate in needs and nested is not None and not nested.is_final
         return has_own_steps or not needs.isdisjoint(self.behind(gate))
 
-    def _has_deployed(self, names: Iterable[str], machines_of: str = "") -> bool:
-        """Return whether one of some steps has run that was approved, or is `machines_of`."""
+    def _has_deployed(self, names: Iterable[str], paired: str = "") -> bool:
+        """Return whether one of some steps has run that was approved, or is `paired`."""
         for name in names:
             status = self._statuses[name]
             nested = nested_approvals(status)
             if nested is not None and (nested.is_rejected or nested.is_final):
                 continue
             is_approved = nested is not None or bool(self.before(self._steps[name]))
-            if has_run(status) and (is_approved or name == machines_of):
+            if has_run(status) and (is_approved or name == paired):
                 return True
         return False
 
@@ -193,7 +197,7 @@ class Gates:
     def _is_trusted(self, name: str) -> bool:
         """Return whether a step succeeded, or was skipped as intended and not by an accident."""
         step, status = self._steps[name], self._statuses[name]
-        if status.state != "SKIPPED":
+        if status.state != "SKIPPED" or status.is_interrupted:
             return status.state == "SUCCEEDED"
         if name not in self._is_skip_intended:
             if status.is_bypassed or step.when == "always":

@@ -1,7 +1,7 @@
 """Plans the next write of a workflow's run. No I/O.
 
     WAITING -> RUNNING or AWAITING_APPROVAL -> SUCCEEDED, FAILED, CANCELLED, TIMED_OUT or LOST
-       +-----> SKIPPED or CANCELLED, or FAILED if a fan-out does not find its machines
+       +-----> SKIPPED or CANCELLED, FAILED without its machines or items, or TIMED_OUT
 
 A step leaves WAITING only when all steps that it needs have ended, even to be cancelled. So a
 clean-up never overlaps a step that is still stopping. Steps are visited in execution order, so one
@@ -14,24 +14,25 @@ awaits approval again, and their queued runs are withdrawn.
 from __future__ import annotations
 
 from datetime import datetime
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
 
-from decube.jobs.definitions.step_validation import MACHINES_MAX
-from decube.jobs.definitions.steps import task_of_step
-from decube.jobs.file_names import selects
-from decube.jobs.runs.dispatch.matching import grant_for, no_executor_reason
-from decube.jobs.runs.index import FINISHED_STATES
+from decube.jobs.definitions.steps import limits_of
 from decube.jobs.runs.types import NestedApprovals, StepRun, StepStatus
 from decube.jobs.types import Approval, FanOut, Step
 from decube.jobs.workflows.approvals import deadline_of
 from decube.jobs.workflows.children import build_child
-from decube.jobs.workflows.conditions import FAILED_STATES, is_satisfied, outcome_of
+from decube.jobs.workflows.conditions import FAILED_STATES, shortened
 from decube.jobs.workflows.expiry import ApprovalExpiry
-from decube.jobs.workflows.gates import Gates, gates_of
-from decube.jobs.workflows.inputs import used_products
+from decube.jobs.workflows.gates import Gates
+from decube.jobs.workflows.inputs import Turn
+from decube.jobs.workflows.loops import select_items
+from decube.jobs.workflows.machines import MachineSelector
+from decube.jobs.workflows.outcome import status_of_run
+from decube.jobs.workflows.records import Recorder, result_of, units_of
+from decube.jobs.workflows.time_limit import TIME_LIMIT_REASON, TimeLimit, has_hit_time_limit
 from decube.kit.errors import Invalid, Unavailable
 from decube.model.metadata import ObjectMeta
 from decube.model.timestamps import rfc3339, rfc3339_micro
@@ -39,22 +40,15 @@ from decube.model.timestamps import rfc3339, rfc3339_micro
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
 
-    from decube.jobs.runs.types import Run, RunStatus, StepState
+    from decube.jobs.runs.types import Run, StepState
+    from decube.jobs.types import ForEach
     from decube.model.names import Name
 
 CHILDREN_PER_WRITE_MAX: Final = 10
 _CHILD_BYTES_PER_WRITE_MAX: Final = 256 << 10
-STEP_RUNS_MAX: Final = 1000
-PASSED_BYTES_MAX: Final = 256 << 10
-_REASON_LENGTH_MAX: Final = 300
-"""These three bound the size of the run's status."""
 _MACHINE_CHECK_INTERVAL_S: Final = 2.0
 _MATCHES_PER_UNIT: Final = 10
 _SINGLE_RUN: Final = FanOut()
-_IN_DOUBT_REASON: Final = (
-    "the store went back in time, so its next steps may have run already: decide with `decube jobs "
-    "retry` or `decube jobs cancel`"
-)
 
 
 class Snapshot(NamedTuple):
@@ -130,9 +124,9 @@ class _Planner:
         self._expiry = ApprovalExpiry(
             run.metadata.name, self._gates, self._statuses, started, snapshot.now
         )
-        self._passed_bytes = sum(
-            _passed_bytes(entry) for status in run.status.steps for entry in status.runs
-        )
+        self._machines = MachineSelector(run, self._statuses, snapshot.executors)
+        self._recorder = Recorder(run, self._gates)
+        self._time_limit = TimeLimit(run, snapshot.now)
         self._children: list[Run] = []
         self._child_bytes = 0
         self._cancellations: list[str] = []
@@ -145,12 +139,14 @@ class _Planner:
             if status.state == "WAITING":
                 status = self._begin(step, status)
             if status.state == "AWAITING_APPROVAL":
-                status = self._await_approval(step.approval or Approval(), status)
+                status = self._await_approval(step, status)
             if status.state == "RUNNING":
                 status = self._advance(step, status)
             self._statuses[name] = status
         self._delays_s += self._expiry.delays_s()
-        run, run_status = self._run, self._run_status()
+        self._delays_s += filter(None, [self._time_limit.left_s])
+        run = self._run
+        run_status = status_of_run(run, tuple(self._statuses.values()), self._timestamp)
         return Plan(
             run if run_status == run.status else replace(run, status=run_status),
             tuple(self._children),
@@ -158,29 +154,6 @@ class _Planner:
             self._expirations,
             min(self._delays_s, default=None),
         )
-
-    def _run_status(self) -> RunStatus:
-        """Return the status of the whole run, which ends with its last step."""
-        old, statuses = self._run.status, tuple(self._statuses.values())
-        new = replace(
-            old, state="RUNNING", started_at=old.started_at or self._timestamp, steps=statuses
-        )
-        if not all(status.finished_at for status in statuses):
-            awaited = (
-                f"step {status.name} {status.reason}"
-                for status in statuses
-                if status.state in ("AWAITING_APPROVAL", "WAITING") and status.reason
-            )
-            return replace(new, reason=_IN_DOUBT_REASON if old.is_in_doubt else next(awaited, ""))
-        new = replace(new, finished_at=self._timestamp, slots=(), is_in_doubt=False)
-        if old.cancelled_by:
-            return replace(new, state="CANCELLED", reason=f"cancelled by {old.cancelled_by}")
-        for status in statuses:
-            if status.state in FAILED_STATES and not self._steps[status.name].allow_failure:
-                codes = (entry.exit_code for entry in status.runs if entry.exit_code)
-                reason = ": ".join(filter(None, (outcome_of(status), status.reason)))
-                return replace(new, state="FAILED", exit_code=next(codes, None), reason=reason)
-        return replace(new, state="SUCCEEDED", exit_code=0, reason="")
 
     def _begin(self, step: Step, status: StepStatus) -> StepStatus:
         """Start, skip or cancel a waiting step, once all steps that it needs have ended."""
@@ -195,8 +168,14 @@ class _Planner:
             return self._cancelled(status)
         if ended := self._end_without_running(step, status):
             return ended
-        if workflow.is_in_doubt:
-            return status
+        return status if workflow.is_in_doubt else self._start_in_time(step, status)
+
+    def _start_in_time(self, step: Step, status: StepStatus) -> StepStatus:
+        """Start a step, unless the time of the workflow or of an approval is over."""
+        if self._time_limit.stops(step):
+            # One step must fail. Others that never started would only set off their rollbacks.
+            is_first = not any(map(has_hit_time_limit, self._statuses.values()))
+            return self._interrupted(status, "TIMED_OUT" if is_first else "SKIPPED")
         if lapsed := self._expiry.lapsed_gates(step):
             self._statuses |= {gate: self._expired(gate) for gate in lapsed}
             return status
@@ -221,8 +200,10 @@ class _Planner:
         """Request an approval again. A nested workflow has ended, so only a retry can do that."""
         step, status = self._steps[gate], self._statuses[gate]
         if step.approval is not None:
-            status = self._start(step, StepStatus(gate, renewals=status.renewals + 1))
-            return replace(status, reason=_shortened(f"{status.reason}, because it has expired"))
+            # Later steps may have used its values, so they cannot change.
+            renewed = StepStatus(gate, renewals=status.renewals + 1, values=status.values)
+            status = self._start(step, renewed)
+            return replace(status, reason=shortened(f"{status.reason}, because it has expired"))
         entry = replace(status.runs[0], approvals=NestedApprovals(is_rejected=True, is_final=True))
         reason = "its approval has expired: retry from the failed step"
         return self._ended(replace(status, runs=(entry,)), "TIMED_OUT", reason)
@@ -232,11 +213,8 @@ class _Planner:
         if queued := [entry.id for entry in runs if entry.state == "RUNNING"]:
             self._expirations |= dict.fromkeys(queued, "its approval expired before it started")
             return replace(status, runs=tuple(runs))
-        machines = (
-            entry if entry.state == "SUCCEEDED" else StepRun(executor=entry.executor)
-            for entry in runs
-        )
-        return StepStatus(step.name, runs=tuple(machines) if step.fan_out else ())
+        kept = (entry if entry.state == "SUCCEEDED" else entry.reset() for entry in runs)
+        return StepStatus(step.name, runs=tuple(kept) if limits_of(step) else ())
 
     def _start(self, step: Step, status: StepStatus) -> StepStatus:
         is_clean_up = bool(self._run.status.cancelled_by)
@@ -244,15 +222,22 @@ class _Planner:
         status = replace(status, started_at=self._timestamp, reason="", is_clean_up=is_clean_up)
         if step.approval is not None:
             reason = f"awaits approval by a member of {', '.join(step.approval.groups)}"
-            return replace(status, state="AWAITING_APPROVAL", reason=_shortened(reason))
+            return replace(status, state="AWAITING_APPROVAL", reason=shortened(reason))
+        if step.for_each is not None:
+            return self._start_loop(step, step.for_each, status)
         if step.fan_out is None:
             return replace(status, state="RUNNING", runs=(StepRun(),))
+        return self._start_fan_out(step, step.fan_out, waiting, status)
+
+    def _start_fan_out(
+        self, step: Step, fan_out: FanOut, waiting: StepStatus, status: StepStatus
+    ) -> StepStatus:
         # A retry from the failed step brings the machines of the earlier run.
         kept = {entry.executor: entry for entry in status.runs}
         try:
-            machines = self._select_machines(step, step.fan_out, kept)
+            machines = self._machines.select(step, fan_out, kept)
         except Unavailable as error:
-            return self._await_machines(step.fan_out, waiting, error.message)
+            return self._await_machines(fan_out, waiting, error.message)
         except Invalid as error:
             return self._ended(status, "FAILED", error.message)
         if not machines:
@@ -261,86 +246,38 @@ class _Planner:
         runs = tuple(kept.get(machine) or StepRun(executor=machine) for machine in machines)
         return replace(status, state="RUNNING", runs=runs)
 
+    def _start_loop(self, step: Step, loop: ForEach, status: StepStatus) -> StepStatus:
+        # A retry from the failed step brings the items that have succeeded.
+        kept = {entry.item: entry for entry in status.runs}
+        try:
+            items = select_items(step.name, loop, self._run.spec.arguments, self._statuses)
+            self._recorder.reserve(sum(len(item.encode()) for item in items if item not in kept))
+        except Invalid as error:
+            return self._ended(status, "FAILED", error.message)
+        if loop.items_of and not items:
+            bypassed = replace(status, is_bypassed=step.when == "success")
+            return self._ended(bypassed, "SKIPPED", f"step {loop.items_of} started no item")
+        runs = tuple(kept.get(item) or StepRun(item=item) for item in items)
+        return replace(status, state="RUNNING", runs=runs, is_empty_loop=not runs)
+
     def _await_machines(self, fan_out: FanOut, status: StepStatus, reason: str) -> StepStatus:
         """Wait for missing machines: after an outage of the servers, they reconnect one by one."""
         since = status.waiting_since or self._timestamp
         if self._has_waited(fan_out, since):
             return self._ended(replace(status, started_at=since), "FAILED", reason)
         self._delays_s.append(_MACHINE_CHECK_INTERVAL_S)
-        return replace(status, waiting_since=since, reason=_shortened(f"lacks machines: {reason}"))
+        return replace(status, waiting_since=since, reason=shortened(f"lacks machines: {reason}"))
 
     def _has_waited(self, fan_out: FanOut, since: str) -> bool:
         waited = self._snapshot.now - datetime.fromisoformat(since)
         return waited.total_seconds() >= fan_out.wait_seconds
 
-    def _select_machines(
-        self, step: Step, fan_out: FanOut, kept: Mapping[str, StepRun]
-    ) -> list[str]:
-        """Return a fan-out's machines. Raises `Unavailable` for too few, `Invalid` for too many."""
-        if fan_out.machines_of:
-            earlier = self._statuses[fan_out.machines_of].runs
-            machines = {entry.executor for entry in earlier if entry.attempt and entry.executor}
-        else:
-            machines = {name for name, entry in kept.items() if entry.state == "SUCCEEDED"}
-            machines |= self._matching_machines(step)
-            if len(machines) < fan_out.machines_min:
-                raise Unavailable(
-                    no_executor_reason(self._required_labels(step), self._snapshot.executors)
-                    or f"machines_min is {fan_out.machines_min}, but {len(machines)} match"
-                )
-            machines |= kept.keys()
-        total = len(machines) + self._count_runs_of_other_steps(step)
-        if len(machines) > MACHINES_MAX or total > STEP_RUNS_MAX:
-            raise Invalid(
-                f"{len(machines)} machines match, and all steps need {total} runs: a step can "
-                f"have {MACHINES_MAX} runs, and a workflow {STEP_RUNS_MAX}"
-            )
-        return sorted(machines)
-
-    def _count_runs_of_other_steps(self, current: Step) -> int:
-        """Count the existing runs, and at the first fan-out also those that will follow.
-
-        So a workflow that is too large fails at its start, and not with its machines half changed.
-        """
-        counts = {name: len(status.runs) for name, status in self._statuses.items()}
-        if not any(step.fan_out and counts[name] for name, step in self._steps.items()):
-            for step in (current, *self._expected_steps()):
-                if step.fan_out is None:
-                    continue
-                earlier = step.fan_out.machines_of
-                counts[step.name] = (
-                    counts[earlier] if earlier else len(self._matching_machines(step))
-                )
-        return sum(counts.values()) - counts[current.name]
-
-    def _expected_steps(self) -> Iterator[Step]:
-        """Yield the waiting steps that are certain to run, if no further step fails."""
-        succeeding: set[str] = set()
-        for name, step in self._steps.items():
-            status = self._statuses[name]
-            if status.state != "WAITING":
-                if not status.finished_at or is_satisfied(step, status):
-                    succeeding.add(name)
-            elif step.when == "always" or (
-                step.when == "success"
-                and succeeding.issuperset(step.needs)
-                and not self._run.status.cancelled_by
-            ):
-                succeeding.add(name)
-                if not step.conditions:
-                    yield step
-
-    def _matching_machines(self, step: Step) -> set[str]:
-        required, executors = self._required_labels(step).items(), self._snapshot.executors
-        return {name for name, offered in executors.items() if required <= offered.items()}
-
-    def _required_labels(self, step: Step) -> Mapping[str, str]:
-        spec = self._run.spec
-        return task_of_step(step, spec.task, spec.step_jobs).requires | grant_for(spec.job)
-
-    def _await_approval(self, approval: Approval, status: StepStatus) -> StepStatus:
+    def _await_approval(self, step: Step, status: StepStatus) -> StepStatus:
         if self._run.status.cancelled_by:
             return self._cancelled(status)
+        if self._time_limit.stops(step):
+            return self._interrupted(status, "TIMED_OUT")
+        approval = step.approval or Approval()
         deadline = deadline_of(approval, status)
         if deadline is None or self._run.status.is_in_doubt:
             return status
@@ -356,6 +293,8 @@ class _Planner:
         may_clean_up = status.is_clean_up and not workflow.is_aborted and not workflow.is_in_doubt
         is_cancelled = bool(workflow.cancelled_by) and not may_clean_up
         runs = [self._observe(step, entry) for entry in status.runs]
+        if self._time_limit.stops(step) and (stopped := self._stop(step, status, runs)):
+            return stopped
         if (
             not workflow.cancelled_by
             and not workflow.is_in_doubt
@@ -375,20 +314,39 @@ class _Planner:
             return status
         if is_cancelled and any(entry.state == "CANCELLED" for entry in runs):
             return self._cancelled(status)
-        if step.fan_out is None:
-            return self._ended(status, status.runs[0].state, _failure_reason(status.runs[0]))
-        return self._ended(status, *_result_of_fan_out(status.runs, step.fan_out))
+        return self._ended(status, *result_of(step, status.runs))
+
+    def _stop(self, step: Step, status: StepStatus, runs: Sequence[StepRun]) -> StepStatus | None:
+        """Stop a step at the workflow's time limit. Return None if it has ended by itself."""
+        states = {entry.state for entry in runs}
+        is_nested = bool(step.job and self._run.spec.step_jobs[step.job].spec.steps)
+        is_cut_short = status.is_interrupted or not states.isdisjoint(("WAITING", "RUNNING"))
+        if states <= {"SUCCEEDED"} or not (is_cut_short or (is_nested and "TIMED_OUT" in states)):
+            return None
+        active = [entry.id for entry in runs if entry.state == "RUNNING"]
+        if is_nested:  # It has the same deadline. A cancellation would skip its rollbacks.
+            self._expirations |= dict.fromkeys(active, TIME_LIMIT_REASON)
+        else:
+            self._cancellations += active
+        records = tuple(
+            replace(entry, state="TIMED_OUT", reason=TIME_LIMIT_REASON)
+            if entry.state == "CANCELLED"
+            else entry
+            for entry in runs
+        )
+        status = replace(status, runs=records, is_interrupted=True)
+        return status if active else self._interrupted(status, "TIMED_OUT")
 
     def _start_runs(self, step: Step, runs: Sequence[StepRun]) -> Iterator[StepRun]:
         """Yield the runs of a step, starting or skipping waiting ones as its limits say."""
-        limits = step.fan_out or _SINGLE_RUN
+        limits = limits_of(step) or _SINGLE_RUN
         room = (limits.parallel_max or len(runs)) - sum(entry.state == "RUNNING" for entry in runs)
         failures = sum(entry.state in FAILED_STATES for entry in runs)
-        for entry in runs:
+        for index, entry in enumerate(runs):
             if entry.state == "WAITING" and failures > limits.failures_max:
-                yield replace(entry, state="SKIPPED", reason="too many machines failed")
+                yield replace(entry, state="SKIPPED", reason=f"too many {units_of(step)} failed")
             elif entry.state == "WAITING" and room > 0 and self._may_create_child():
-                started = self._create_child(step, entry)
+                started = self._create_child(step, entry, index)
                 room -= started.state == "RUNNING"
                 failures += started.state == "FAILED"
                 yield started
@@ -403,13 +361,16 @@ class _Planner:
             and self._child_bytes < _CHILD_BYTES_PER_WRITE_MAX
         )
 
-    def _create_child(self, step: Step, entry: StepRun) -> StepRun:
+    def _create_child(self, step: Step, entry: StepRun, index: int) -> StepRun:
         metadata = ObjectMeta(name=self._new_id(), creation_timestamp=rfc3339(self._snapshot.now))
         try:
-            child = build_child(self._run, step, self._statuses, entry.executor, metadata)
+            child = build_child(self._run, step, self._statuses, Turn(entry, index), metadata)
         except Invalid as error:
-            reason = _shortened(error.message)
+            reason = shortened(error.message)
             return replace(entry, state="FAILED", finished_at=self._timestamp, reason=reason)
+        if child.spec.is_workflow and (deadline := self._time_limit.deadline_for(step)):
+            spec = replace(child.spec, outer_deadline=deadline, needs_newer_release=True)
+            child = replace(child, spec=spec)
         self._children.append(child)
         self._child_bytes += len(msgspec.json.encode(child))
         return replace(entry, id=metadata.name, state="RUNNING")
@@ -426,13 +387,7 @@ class _Planner:
             return replace(
                 entry, state="LOST", attempt=1, finished_at=self._timestamp, reason=reason
             )
-        entry = _record_of(child, self._run.spec.steps)
-        size = _passed_bytes(entry)
-        if self._passed_bytes + size > PASSED_BYTES_MAX:
-            reason = f"the steps pass on over {PASSED_BYTES_MAX} bytes of values and file names"
-            return replace(entry, state="FAILED", reason=reason, outputs={}, files=())
-        self._passed_bytes += size
-        return entry
+        return self._recorder.record(child, entry.item)
 
     def _watch_machine(self, fan_out: FanOut, entry: StepRun) -> StepRun:
         """Track how long a machine has been unable to take its run, and give up after the limit."""
@@ -444,6 +399,9 @@ class _Planner:
             self._expirations[entry.id] = f"{reason} (waited {fan_out.wait_seconds} seconds)"
         return replace(entry, absent_since=since)
 
+    def _interrupted(self, status: StepStatus, state: StepState) -> StepStatus:
+        return self._ended(replace(status, is_interrupted=True), state, TIME_LIMIT_REASON)
+
     def _cancelled(self, status: StepStatus) -> StepStatus:
         return self._ended(status, "CANCELLED", f"cancelled by {self._run.status.cancelled_by}")
 
@@ -453,50 +411,5 @@ class _Planner:
             for entry in status.runs
         )
         return replace(
-            status, state=state, runs=runs, finished_at=self._timestamp, reason=_shortened(reason)
+            status, state=state, runs=runs, finished_at=self._timestamp, reason=shortened(reason)
         )
-
-
-def _record_of(child: Run, steps: Sequence[Step]) -> StepRun:
-    """Return the result of a finished child, with the values and files that later steps use."""
-    status, used = child.status, used_products(child.spec.step, steps)
-    return StepRun(
-        id=child.metadata.name,
-        state=cast("StepState", status.state) if status.state in FINISHED_STATES else "LOST",
-        executor=child.spec.executor or status.executor,
-        attempt=status.attempt,
-        started_at=status.started_at,
-        finished_at=status.finished_at,
-        exit_code=status.exit_code,
-        reason=_shortened(status.reason),
-        outputs={name: value for name, value in status.outputs.items() if name in used.values},
-        files=tuple(
-            file
-            for file in status.files
-            if any(selects(pattern, file.name) for pattern in used.files)
-        ),
-        approvals=gates_of(child).summary() if child.spec.is_workflow else None,
-    )
-
-
-def _result_of_fan_out(runs: Sequence[StepRun], limits: FanOut) -> tuple[StepState, str]:
-    failed = [entry for entry in runs if entry.state in FAILED_STATES]
-    if not failed:
-        return "SUCCEEDED", ""
-    first = ": ".join(filter(None, (failed[0].executor, _failure_reason(failed[0]))))
-    is_tolerated = len(failed) <= limits.failures_max and len(failed) < len(runs)
-    reason = f"{len(failed)} of {len(runs)} machines failed ({first})"
-    return "SUCCEEDED" if is_tolerated else "FAILED", reason
-
-
-def _failure_reason(entry: StepRun) -> str:
-    return entry.reason or (f"exit code {entry.exit_code}" if entry.exit_code else "")
-
-
-def _passed_bytes(entry: StepRun) -> int:
-    has_products = entry.outputs or entry.files
-    return len(msgspec.json.encode((entry.outputs, entry.files))) if has_products else 0
-
-
-def _shortened(reason: str) -> str:
-    return reason if len(reason) <= _REASON_LENGTH_MAX else f"{reason[: _REASON_LENGTH_MAX - 3]}..."

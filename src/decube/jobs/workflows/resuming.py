@@ -1,4 +1,4 @@
-"""Decides what a retry from the failed step reuses of the earlier run. No I/O.
+"""Decides what a retry from the failed step, or from a chosen one, reuses. No I/O.
 
 The new run has the current definition, so a user can correct the step that failed. A result is
 reused only if the step would do the same again: its definition is unchanged, and so are the results
@@ -14,18 +14,26 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from decube.jobs.definitions.steps import jobs_named_by, task_of_step
+from decube.jobs.definitions.steps import (
+    jobs_named_by,
+    limits_of,
+    paired_step,
+    steps_after_failure,
+    task_of_step,
+)
 from decube.jobs.file_names import selects
-from decube.jobs.runs.types import StepRun, StepStatus
+from decube.jobs.runs.types import StepStatus
 from decube.jobs.types import Approval, InputFile
 from decube.jobs.workflows.approvals import end_of_validity
 from decube.jobs.workflows.conditions import FAILED_STATES, has_run, is_satisfied
 from decube.jobs.workflows.gates import gates_of, nested_approvals
 from decube.jobs.workflows.inputs import used_products
+from decube.kit.errors import Invalid
+from decube.model.names import quoted
 from decube.model.timestamps import rfc3339_micro
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Collection
     from datetime import datetime
 
     from decube.jobs.runs.types import Run, RunSpec
@@ -34,9 +42,20 @@ if TYPE_CHECKING:
 _APPROVED_FIELDS: Final = ("steps", "step_jobs", "task", "arguments", "secret_names", "inputs")
 
 
-def resume_from_failure(earlier: Run, run: Run, now: datetime) -> Run:
-    """Return the new run of a workflow with the results that it reuses of an earlier one."""
-    statuses = _Resumption(_with_current_undoes(earlier, run.spec), run, now).statuses()
+def resume_from_failure(earlier: Run, run: Run, now: datetime, from_step: str = "") -> Run:
+    """Return the new run of a workflow with the results that it reuses of an earlier one.
+
+    `from_step` runs again in any case, and so do all steps after it. Raises `Invalid`.
+    """
+    names = [step.name for step in run.spec.steps]
+    if from_step and from_step not in names:
+        raise Invalid(
+            f"job {run.spec.job} has no step {quoted(from_step)}",
+            field="from_step",
+            hint=f"its steps are {', '.join(names)}" if names else "it has no steps any more",
+        )
+    described = _with_current_undoes(earlier, run.spec)
+    statuses = _Resumption(described, run, now, from_step).statuses()
     return replace(run, status=replace(run.status, steps=statuses))
 
 
@@ -56,12 +75,12 @@ def reused_files(run: Run) -> dict[str, InputFile]:
 
 
 class _Resumption:
-    def __init__(self, earlier: Run, run: Run, now: datetime) -> None:
+    def __init__(self, earlier: Run, run: Run, now: datetime, from_step: str) -> None:
         self._earlier = earlier
         self._spec = spec = run.spec
         self._now = now
         self._gates = gates_of(earlier)
-        self._after_failure = _steps_after_failure(earlier.spec.steps)
+        self._after_failure = steps_after_failure(earlier.spec.steps)
         self._results = {status.name: status for status in earlier.status.steps}
         # A nested workflow counts as an approval if it guards steps outside of it.
         new_gates = gates_of(run)
@@ -73,7 +92,7 @@ class _Resumption:
         self._unchanged = {
             step.name
             for step in spec.steps
-            if step.name in self._results and self._is_unchanged(step)
+            if step.name in self._results and step.name != from_step and self._is_unchanged(step)
         }
 
     def statuses(self) -> tuple[StepStatus, ...]:
@@ -97,6 +116,8 @@ class _Resumption:
 
     def _is_done(self, step: Step) -> bool:
         result = self._results[step.name]
+        if result.is_interrupted and result.state != "SUCCEEDED":
+            return False
         if step.name in self._gates.names and not self._gates.is_open(step.name):
             return False
         if result.state == "SKIPPED":
@@ -131,8 +152,8 @@ class _Resumption:
         if step.undoes is not None:
             return step.undoes
         is_rollback = step.approval is None and self._runs_on_failure(step)
-        if step.fan_out and step.fan_out.machines_of and (is_rollback or step.when == "always"):
-            return (step.fan_out.machines_of,)
+        if (paired := paired_step(step)) and (is_rollback or step.when == "always"):
+            return (paired,)
         earlier = self._gates.ancestors[step.name] if is_rollback else ()
         return [name for name in earlier if name in self._results and has_run(self._results[name])]
 
@@ -162,20 +183,18 @@ class _Resumption:
                     result, valid_until=rfc3339_micro(self._now) if is_spent else until
                 )
             return replace(result, reused_from=result.reused_from or self._earlier.metadata.name)
-        if step.fan_out and step.name in self._unchanged and reused.issuperset(step.needs):
+        if limits_of(step) and step.name in self._unchanged and reused.issuperset(step.needs):
             # All machines stay listed, so that the retry cannot succeed without one of them.
             is_intact = not self._may_be_undone(step.name)
             runs = tuple(
-                entry
-                if is_intact and entry.state == "SUCCEEDED"
-                else StepRun(executor=entry.executor)
+                entry if is_intact and entry.state == "SUCCEEDED" else entry.reset()
                 for entry in self._results[step.name].runs
             )
             return StepStatus(step.name, runs=runs)
         return StepStatus(step.name)
 
     def _may_be_undone(self, name: str) -> bool:
-        """Return whether a step that ran after a fan-out may have undone its successes."""
+        """Return whether a step that ran after a fan-out or loop may have undone its successes."""
         for step in self._earlier.spec.steps:
             if name in self._gates.ancestors[step.name]:
                 if self._results[step.name].runs and step.undoes is None:
@@ -196,17 +215,6 @@ def _with_current_undoes(earlier: Run, spec: RunSpec) -> Run:
 
     steps = tuple(map(described, earlier.spec.steps))
     return replace(earlier, spec=replace(earlier.spec, steps=steps))
-
-
-def _steps_after_failure(steps: Sequence[Step]) -> set[str]:
-    """Return the steps that react to a failure that is not tolerated, and those that continue."""
-    tolerated = {step.name for step in steps if step.allow_failure}
-    found: set[str] = set()
-    for step in steps:
-        is_first = step.when == "failure" and not tolerated.issuperset(step.needs)
-        if is_first or (step.when == "success" and not found.isdisjoint(step.needs)):
-            found.add(step.name)
-    return found
 
 
 def _needs_failure(step: Step) -> bool:

@@ -10,12 +10,13 @@ import structlog
 from decube.jobs.runs.states import awaits_decision, is_finished
 from decube.jobs.runs.storage import RunUpdate
 from decube.jobs.runs.types import Run
-from decube.jobs.workflows.approvals import decide
+from decube.jobs.workflows.approvals import decide, decision_weight
 from decube.jobs.workflows.engine import WorkflowEngine
 from decube.jobs.workflows.plan import active_children
 from decube.jobs.workflows.resuming import resume_from_failure, reused_files
 from decube.jobs.workflows.views import step_views_of
 from decube.kit.errors import Conflict, Invalid, NotFound
+from decube.kit.offload import offload
 from decube.model.names import quoted
 
 if TYPE_CHECKING:
@@ -62,22 +63,28 @@ class WorkflowService:
 
     async def decide(self, run_id: str, decision: Decision) -> Run:
         """Approve or reject a step. Raises `Invalid`, `NotFound`, `Denied` and `Conflict`."""
-        await self._runs.get(run_id)  # validates the id
+        run = await self._runs.get(run_id)
         transition = partial(decide, decision=decision, now=self._clock.now())
+        # A trial compiles the patterns, and rejects invalid values, outside of the event loop.
+        await offload(decision_weight(run, decision), transition, run)
         run = await self._storage.update(RunUpdate(run_id, transition))
         event = "a step was approved" if decision.is_approved else "a step was rejected"
         _log.info(event, run=run_id, job=run.spec.job, step=decision.step, user=decision.user.name)
         return run
 
-    async def retry(self, run_id: str, user: User, *, is_from_failed: bool = False) -> Run:
+    async def retry(
+        self, run_id: str, user: User, *, is_from_failed: bool = False, from_step: str = ""
+    ) -> Run:
         """Queue a run again; a workflow optionally without the steps that have succeeded.
 
-        Raises like `RunService.retry`.
+        With `from_step`, that step and those after it run too. Raises like `RunService.retry`.
         """
-        run = await self._runs.get_for_retry(run_id, user, takes_results=is_from_failed)
-        if is_from_failed and not run.spec.is_workflow and not run.spec.parent:
-            raise Invalid(f"run {run_id} has no steps: retry all of it", field="from_failed")
-        if is_from_failed and run.status.state == "SUCCEEDED":
+        is_resumed = is_from_failed or bool(from_step)
+        run = await self._runs.get_for_retry(run_id, user, takes_results=is_resumed)
+        if is_resumed and not run.spec.is_workflow and not run.spec.parent:
+            field = "from_step" if from_step else "from_failed"
+            raise Invalid(f"run {run_id} has no steps: retry all of it", field=field)
+        if is_from_failed and not from_step and run.status.state == "SUCCEEDED":
             raise Conflict(f"run {run_id} has succeeded, so no step is left: retry all of it")
         children = await self._active_children(run) if awaits_decision(run) else []
         for child in children:
@@ -86,15 +93,15 @@ class WorkflowService:
                     f"step {child.spec.step} of run {run_id} may still be running: wait for its "
                     "end, or cancel the run"
                 )
-        adapt = self._resume if is_from_failed else None
+        adapt = partial(self._resume, from_step) if is_resumed else None
         queued = await self._runs.retry(run_id, user, adapt=adapt)
         for child in children:
             await self._runs.cancel(child.metadata.name, user)
         return queued
 
-    async def _resume(self, earlier: Run, run: Run) -> Run:
+    async def _resume(self, from_step: str, earlier: Run, run: Run) -> Run:
         """Return a retry with the results that it reuses. Raises `Conflict` if files are gone."""
-        resumed = resume_from_failure(earlier, run, self._clock.now())
+        resumed = resume_from_failure(earlier, run, self._clock.now(), from_step)
         run_id = earlier.metadata.name
         for step, entry in reused_files(resumed).items():
             try:

@@ -156,6 +156,8 @@ class Run(_message.Message):
     STEP_FIELD_NUMBER: _builtins.int
     OUTPUTS_FIELD_NUMBER: _builtins.int
     FILES_FIELD_NUMBER: _builtins.int
+    AWAITING_APPROVAL_FIELD_NUMBER: _builtins.int
+    DEADLINE_FIELD_NUMBER: _builtins.int
     NAMESPACE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     job: _builtins.str
@@ -184,6 +186,8 @@ class Run(_message.Message):
     parent: _builtins.str
     """the run of the workflow whose step this run executes"""
     step: _builtins.str
+    deadline: _builtins.str
+    """of a workflow with a time limit, once it has started"""
     namespace: _builtins.str
     """empty: a run of a global job"""
     @_builtins.property
@@ -200,6 +204,10 @@ class Run(_message.Message):
     def outputs(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
     def files(self) -> _containers.RepeatedCompositeFieldContainer[Global___RunFile]: ...
+    @_builtins.property
+    def awaiting_approval(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the steps on which somebody can decide now"""
+
     def __init__(
         self,
         *,
@@ -229,11 +237,13 @@ class Run(_message.Message):
         step: _builtins.str = ...,
         outputs: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         files: _abc.Iterable[Global___RunFile] | None = ...,
+        awaiting_approval: _abc.Iterable[_builtins.str] | None = ...,
+        deadline: _builtins.str = ...,
         namespace: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "exit_code", b"exit_code"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "arguments", b"arguments", "attempt", b"attempt", "attempts", b"attempts", "cancelled_by", b"cancelled_by", "created_at", b"created_at", "executor", b"executor", "exit_code", b"exit_code", "files", b"files", "finished_at", b"finished_at", "id", b"id", "is_workflow", b"is_workflow", "job", b"job", "labels", b"labels", "namespace", b"namespace", "outputs", b"outputs", "parent", b"parent", "priority", b"priority", "reason", b"reason", "resource_version", b"resource_version", "retry_of", b"retry_of", "schedule", b"schedule", "scheduled_at", b"scheduled_at", "started_at", b"started_at", "state", b"state", "step", b"step", "trigger", b"trigger", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "arguments", b"arguments", "attempt", b"attempt", "attempts", b"attempts", "awaiting_approval", b"awaiting_approval", "cancelled_by", b"cancelled_by", "created_at", b"created_at", "deadline", b"deadline", "executor", b"executor", "exit_code", b"exit_code", "files", b"files", "finished_at", b"finished_at", "id", b"id", "is_workflow", b"is_workflow", "job", b"job", "labels", b"labels", "namespace", b"namespace", "outputs", b"outputs", "parent", b"parent", "priority", b"priority", "reason", b"reason", "resource_version", b"resource_version", "retry_of", b"retry_of", "schedule", b"schedule", "scheduled_at", b"scheduled_at", "started_at", b"started_at", "state", b"state", "step", b"step", "trigger", b"trigger", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__exit_code: _TypeAlias = _typing.Literal["exit_code"]  # noqa: Y015
     _WhichOneofArgType__exit_code: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code"]  # noqa: Y015
@@ -444,18 +454,22 @@ class RetryRunRequest(_message.Message):
 
     ID_FIELD_NUMBER: _builtins.int
     FROM_FAILED_FIELD_NUMBER: _builtins.int
+    FROM_STEP_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     from_failed: _builtins.bool
     """reuse the results of the steps that have succeeded"""
+    from_step: _builtins.str
+    """the same, but this step and those after it run again"""
     def __init__(
         self,
         *,
         id: _builtins.str = ...,
         from_failed: _builtins.bool = ...,
+        from_step: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["from_failed", b"from_failed", "id", b"id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["from_failed", b"from_failed", "from_step", b"from_step", "id", b"id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -475,6 +489,7 @@ class StepRun(_message.Message):
     FINISHED_AT_FIELD_NUMBER: _builtins.int
     EXIT_CODE_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
+    ITEM_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """of a run with its own log; empty: none was created"""
     state: _builtins.str
@@ -485,6 +500,8 @@ class StepRun(_message.Message):
     finished_at: _builtins.str
     exit_code: _builtins.int
     reason: _builtins.str
+    item: _builtins.str
+    """of a loop"""
     def __init__(
         self,
         *,
@@ -496,10 +513,11 @@ class StepRun(_message.Message):
         finished_at: _builtins.str = ...,
         exit_code: _builtins.int | None = ...,
         reason: _builtins.str = ...,
+        item: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "exit_code", b"exit_code"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "attempt", b"attempt", "executor", b"executor", "exit_code", b"exit_code", "finished_at", b"finished_at", "id", b"id", "reason", b"reason", "started_at", b"started_at", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "attempt", b"attempt", "executor", b"executor", "exit_code", b"exit_code", "finished_at", b"finished_at", "id", b"id", "item", b"item", "reason", b"reason", "started_at", b"started_at", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__exit_code: _TypeAlias = _typing.Literal["exit_code"]  # noqa: Y015
     _WhichOneofArgType__exit_code: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code"]  # noqa: Y015
@@ -508,8 +526,123 @@ class StepRun(_message.Message):
 Global___StepRun: _TypeAlias = StepRun  # noqa: Y015
 
 @_typing.final
+class ShownOutput(_message.Message):
+    """A value of a step before an approval."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STEP_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    VALUE_FIELD_NUMBER: _builtins.int
+    step: _builtins.str
+    key: _builtins.str
+    """the machine or the item, if the step has several"""
+    name: _builtins.str
+    value: _builtins.str
+    """a long one is shortened"""
+    def __init__(
+        self,
+        *,
+        step: _builtins.str = ...,
+        key: _builtins.str = ...,
+        name: _builtins.str = ...,
+        value: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "name", b"name", "step", b"step", "value", b"value"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ShownOutput: _TypeAlias = ShownOutput  # noqa: Y015
+
+@_typing.final
+class AskedParameter(_message.Message):
+    """A value that an approval asks for."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    DESCRIPTION_FIELD_NUMBER: _builtins.int
+    REQUIRED_FIELD_NUMBER: _builtins.int
+    TYPE_FIELD_NUMBER: _builtins.int
+    CHOICES_FIELD_NUMBER: _builtins.int
+    PATTERN_FIELD_NUMBER: _builtins.int
+    DEFAULT_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    description: _builtins.str
+    required: _builtins.bool
+    type: _builtins.str
+    """string, integer, number, boolean"""
+    pattern: _builtins.str
+    default: _builtins.str
+    @_builtins.property
+    def choices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        description: _builtins.str = ...,
+        required: _builtins.bool = ...,
+        type: _builtins.str = ...,
+        choices: _abc.Iterable[_builtins.str] | None = ...,
+        pattern: _builtins.str = ...,
+        default: _builtins.str | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_default", b"_default", "default", b"default"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_default", b"_default", "choices", b"choices", "default", b"default", "description", b"description", "name", b"name", "pattern", b"pattern", "required", b"required", "type", b"type"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__default: _TypeAlias = _typing.Literal["default"]  # noqa: Y015
+    _WhichOneofArgType__default: _TypeAlias = _typing.Literal["_default", b"_default"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__default) -> _WhichOneofReturnType__default | None: ...
+
+Global___AskedParameter: _TypeAlias = AskedParameter  # noqa: Y015
+
+@_typing.final
 class StepApproval(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class ArgumentsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class ValuesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     GROUPS_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
@@ -518,6 +651,11 @@ class StepApproval(_message.Message):
     DECIDED_BY_FIELD_NUMBER: _builtins.int
     COMMENT_FIELD_NUMBER: _builtins.int
     VALID_UNTIL_FIELD_NUMBER: _builtins.int
+    ARGUMENTS_FIELD_NUMBER: _builtins.int
+    OUTPUTS_FIELD_NUMBER: _builtins.int
+    HAS_ALL_OUTPUTS_FIELD_NUMBER: _builtins.int
+    PARAMETERS_FIELD_NUMBER: _builtins.int
+    VALUES_FIELD_NUMBER: _builtins.int
     message: _builtins.str
     allow_requester: _builtins.bool
     expires_at: _builtins.str
@@ -526,8 +664,22 @@ class StepApproval(_message.Message):
     comment: _builtins.str
     valid_until: _builtins.str
     """empty: not given, or it does not expire"""
+    has_all_outputs: _builtins.bool
+    """false: the run had no room to record some"""
     @_builtins.property
     def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def arguments(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """of the run"""
+
+    @_builtins.property
+    def outputs(self) -> _containers.RepeatedCompositeFieldContainer[Global___ShownOutput]: ...
+    @_builtins.property
+    def parameters(self) -> _containers.RepeatedCompositeFieldContainer[Global___AskedParameter]: ...
+    @_builtins.property
+    def values(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """what the approver gave"""
+
     def __init__(
         self,
         *,
@@ -538,10 +690,15 @@ class StepApproval(_message.Message):
         decided_by: _builtins.str = ...,
         comment: _builtins.str = ...,
         valid_until: _builtins.str = ...,
+        arguments: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        outputs: _abc.Iterable[Global___ShownOutput] | None = ...,
+        has_all_outputs: _builtins.bool = ...,
+        parameters: _abc.Iterable[Global___AskedParameter] | None = ...,
+        values: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_requester", b"allow_requester", "comment", b"comment", "decided_by", b"decided_by", "expires_at", b"expires_at", "groups", b"groups", "message", b"message", "valid_until", b"valid_until"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_requester", b"allow_requester", "arguments", b"arguments", "comment", b"comment", "decided_by", b"decided_by", "expires_at", b"expires_at", "groups", b"groups", "has_all_outputs", b"has_all_outputs", "message", b"message", "outputs", b"outputs", "parameters", b"parameters", "valid_until", b"valid_until", "values", b"values"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -566,6 +723,7 @@ class Step(_message.Message):
     REUSED_FROM_FIELD_NUMBER: _builtins.int
     APPROVAL_FIELD_NUMBER: _builtins.int
     RUNS_FIELD_NUMBER: _builtins.int
+    IS_LOOP_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     description: _builtins.str
     kind: _builtins.str
@@ -583,13 +741,14 @@ class Step(_message.Message):
     reason: _builtins.str
     reused_from: _builtins.str
     """the earlier run that executed it"""
+    is_loop: _builtins.bool
     @_builtins.property
     def needs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def approval(self) -> Global___StepApproval: ...
     @_builtins.property
     def runs(self) -> _containers.RepeatedCompositeFieldContainer[Global___StepRun]:
-        """one for each machine"""
+        """one for each machine or item"""
 
     def __init__(
         self,
@@ -609,10 +768,11 @@ class Step(_message.Message):
         reused_from: _builtins.str = ...,
         approval: Global___StepApproval | None = ...,
         runs: _abc.Iterable[Global___StepRun] | None = ...,
+        is_loop: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["approval", b"approval"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_failure", b"allow_failure", "approval", b"approval", "description", b"description", "finished_at", b"finished_at", "is_fan_out", b"is_fan_out", "job", b"job", "kind", b"kind", "name", b"name", "needs", b"needs", "reason", b"reason", "reused_from", b"reused_from", "runs", b"runs", "started_at", b"started_at", "state", b"state", "when", b"when"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_failure", b"allow_failure", "approval", b"approval", "description", b"description", "finished_at", b"finished_at", "is_fan_out", b"is_fan_out", "is_loop", b"is_loop", "job", b"job", "kind", b"kind", "name", b"name", "needs", b"needs", "reason", b"reason", "reused_from", b"reused_from", "runs", b"runs", "started_at", b"started_at", "state", b"state", "when", b"when"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -668,23 +828,49 @@ Global___RunStepsResponse: _TypeAlias = RunStepsResponse  # noqa: Y015
 class DecideStepRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class ValuesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     STEP_FIELD_NUMBER: _builtins.int
     COMMENT_FIELD_NUMBER: _builtins.int
+    VALUES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """of the run"""
     step: _builtins.str
     comment: _builtins.str
+    @_builtins.property
+    def values(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """for the parameters of the approval"""
+
     def __init__(
         self,
         *,
         id: _builtins.str = ...,
         step: _builtins.str = ...,
         comment: _builtins.str = ...,
+        values: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["comment", b"comment", "id", b"id", "step", b"step"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["comment", b"comment", "id", b"id", "step", b"step", "values", b"values"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

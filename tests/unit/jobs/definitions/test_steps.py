@@ -25,9 +25,15 @@ JOBS = {
     "login": {"command": ["a"], "env_vars": {"secrets": [{"name": "key"}]}},
     "inner": {"steps": [step("a")]},
     "build": {"steps": [step("b", results=["app"])]},
+    "gated": {
+        "steps": [step("a", approval={"groups": ["release"]})],
+        "env_vars": {"args": [{"name": "ITEM"}]},
+    },
     "back": {"steps": [step("a", job="flow")]},
 }
 APPROVAL = {"groups": ["release"]}
+LOOP = {"items": ["x"]}
+ASKED = "steps.b.approval.parameters"
 
 
 async def get(name: str) -> Job:
@@ -77,6 +83,27 @@ async def publish(spec: JobSpec) -> None:
         (step("b", job="count", arguments={"n": "x"}), "steps.b.arguments", "an integer"),
         (step("b", job="print"), "steps.b.arguments", "gets a secret parameter"),
         (step("b", job="login"), "steps.b.job", "would replace a secret"),
+        (step("b", for_each={}), "steps.b.for_each", "exactly one of items"),
+        (step("b", for_each=LOOP, fan_out={}), "steps.b.fan_out", "with for_each has no"),
+        (step("b", for_each=LOOP, approval=APPROVAL), "steps.b.for_each", "an approval has no"),
+        (step("b", for_each={"items": ["x", "x"]}), "steps.b", "twice"),
+        (step("b", for_each={"parameter": "key"}), "steps.b.for_each", "reveal"),
+        (step("b", for_each={"parameter": "env", "name": "PATH"}), "steps.b.for_each.name", "code"),
+        (step("b", for_each=LOOP | {"name": "key"}), "steps.b.for_each.name", "of a secret"),
+        (step("b", for_each={"step": "a", "value": "V"}), "steps.b.for_each", "to needs"),
+        (step("b", "a", for_each={"step": "a", "value": "W"}), "steps.b.for_each", "its outputs"),
+        (step("b", "a", for_each={"items_of": "a"}), "steps.b.for_each", "no loop"),
+        (step("b", job="count", for_each=LOOP), "steps.b.for_each", "no parameter ITEM"),
+        (step("b", job="count", for_each=LOOP | {"name": "n"}), "steps.b.for_each", "an integer"),
+        (step("b", job="gated", for_each=LOOP), "steps.b.for_each", "ask before the loop"),
+        *(
+            (step("b", approval=APPROVAL | {"parameters": [parameter]}), ASKED, message)
+            for parameter, message in (
+                ({"name": "n", "secret": True}, "cannot be a secret"),
+                ({"name": "PATH"}, "choose the code"),
+                ({"name": "n", "type": "integer", "default": "x"}, "parameters.n.default must"),
+            )
+        ),
     ],
 )
 async def test_an_invalid_step_is_named(second: dict[str, Any], field: str, message: str) -> None:

@@ -165,6 +165,31 @@ async def test_each_step_starts_once_and_on_its_machine(server: Server) -> None:
     assert not (await one.work()).assignments
 
 
+@pytest.mark.parametrize(
+    ("inner", "is_hidden"),
+    [
+        (workflow(step("a")), False),
+        (workflow(step("a", for_each={"items": ["x"]})), True),
+        (workflow(step("a", approval={"groups": ["x"], "parameters": [{"name": "n"}]})), True),
+        (workflow(step("a"), workflow_timeout_seconds=60), True),
+    ],
+)
+async def test_servers_of_0_1_cannot_read_what_they_would_misexecute(
+    server: Server, inner: JobSpec, *, is_hidden: bool
+) -> None:
+    """They ignore unknown fields, but reject a global object that names a namespace."""
+    await server.jobs.create("inner", inner, {})
+    run_id = await server.start(workflow(step("b", job="inner")))
+    run = await server.until(run_id, lambda run: run.status.steps)
+    for key in ("jobs/inner", f"runs/{run_id}", f"runs/{run.status.steps[0].runs[0].id}"):
+        (row,) = (
+            await server.store.range(RangeRequest(range=KeyRange(f"/decube/{key}".encode())))
+        ).kvs
+        assert ("namespace" in msgspec.json.decode(row.value)["metadata"]) == is_hidden
+    assert not run.metadata.namespace
+    assert (await server.jobs.update("inner", inner, {})).metadata.generation == 1
+
+
 async def test_a_wide_fan_out_starts_in_several_writes(server: Server) -> None:
     executors = [await server.connect(f"e{number}") for number in range(25)]
     run_id = await server.start(workflow(step("a"), step("b", "a", fan_out={})))

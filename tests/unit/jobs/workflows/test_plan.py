@@ -405,7 +405,7 @@ def test_too_many_runs_fail_the_first_fan_out(
     steps: int, state: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Machines were left stopped, because only the steps after that exceeded the limit."""
-    monkeypatch.setattr("decube.jobs.workflows.plan.STEP_RUNS_MAX", 20)
+    monkeypatch.setattr("decube.jobs.workflows.machines.STEP_RUNS_MAX", 20)
     first = step("s0", fan_out={}, requires={"role": "web"})
     later = (step(f"s{n}", "s0", fan_out={"machines_of": "s0"}) for n in range(1, steps))
     undo = step("undo", "s0", when="failure", fan_out={"machines_of": "s0"})

@@ -13,13 +13,14 @@ import msgspec
 from msgspec import UNSET, UnsetType
 
 from decube.jobs.api.rest.authentication import JobNamespace, ListedNamespace
-from decube.jobs.definitions.step_warnings import step_warnings
+from decube.jobs.definitions.step_warnings import message_warnings, step_warnings
 from decube.jobs.definitions.validation import VARIABLE_LENGTH_MAX
 from decube.jobs.namespaces import namespace_of, qualify
 from decube.jobs.types import (
     Approval,
     EnvVars,
     FanOut,
+    ForEach,
     Job,
     JobSpec,
     Notification,
@@ -109,8 +110,14 @@ class JobFanOut(FanOut, frozen=True, omit_defaults=True, forbid_unknown_fields=T
     """Runs a step once on each executor that has its labels."""
 
 
+class JobForEach(ForEach, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """Runs a step once for each item of a list."""
+
+
 class JobApproval(Approval, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """Makes a step wait for the decision of a member of a group."""
+
+    parameters: tuple[JobParameter, ...] = ()
 
 
 class JobStep(Step, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -119,6 +126,7 @@ class JobStep(Step, frozen=True, omit_defaults=True, forbid_unknown_fields=True)
     approval: JobApproval | None = None
     conditions: tuple[JobStepCondition, ...] = ()
     fan_out: JobFanOut | None = None
+    for_each: JobForEach | None = None
     inputs: tuple[JobStepInput, ...] = ()
     retries: JobRetries | None = None
 
@@ -305,7 +313,7 @@ class JobRoutes:
     async def get_job(self, name: JobName, namespace: JobNamespace = "") -> ASGIApp:
         """Read a job."""
         view = job_view_of(await self._jobs.get(qualify(namespace, name)))
-        found = JobFound(view, warnings=tuple(step_warnings(view.steps)))
+        found = JobFound(view, warnings=(*step_warnings(view.steps), *message_warnings(view)))
         return json_response(200, found, etag_header(view.resource_version))
 
     @put(
@@ -383,6 +391,7 @@ class JobRoutes:
         view = job_view_of(job)
         warnings = (
             *step_warnings(job.spec.steps),
+            *message_warnings(job.spec),
             *await self._schedules.warnings_for(job),
             *await self._triggers.warnings_for(job),
         )

@@ -10,8 +10,10 @@ from msgspec import UNSET, UnsetType
 from decube.jobs.api.rest.authentication import JobNamespace, ListedNamespace
 from decube.jobs.namespaces import namespace_of, qualify
 from decube.jobs.runs.history import RunQuery
+from decube.jobs.runs.states import awaited_approvals
 from decube.jobs.runs.types import Attempt, Run, RunRequest, State
 from decube.jobs.types import StoredFile
+from decube.jobs.workflows.time_limit import deadline_of_run
 from decube.kit.errors import Invalid
 from decube.model.names import ALL_NAMESPACES, quoted
 from decube.model.selector import parse_selector
@@ -33,11 +35,15 @@ RunId = Annotated[str, Path("The run's id, 19 digits.", name="id", schema=RUN_ID
 StateFilter = Annotated[
     str,
     Query(
-        "Only runs in this state, such as `RUNNING`. `IN_DOUBT`: runs that wait for a decision.",
+        "Only runs in this state, such as `RUNNING`. `IN_DOUBT`: runs that wait for a decision. "
+        "`AWAITING_APPROVAL`: workflows with a step that awaits approval.",
         strip=True,
     ),
 ]
 FromFailed = Annotated[bool, Query("Reuse the results of the steps that have succeeded.")]
+FromStep = Annotated[
+    str, Query("Run this step and those after it again, and reuse the other successes.")
+]
 Force = Annotated[bool, Query("Also cancel the steps of a workflow that have `when: always`.")]
 WaitSeconds = Annotated[
     int,
@@ -84,6 +90,9 @@ class RunView(msgspec.Struct, frozen=True, kw_only=True):
     `attempt` is the number of the current attempt; `attempts` lists the earlier ones. A run that
     `is_workflow` has steps instead of a log; the run of a `step` has it as its `parent`. In a
     `namespace`, `job`, `schedule` and `trigger` are `NAMESPACE/NAME`.
+
+    `awaiting_approval` names the steps on which somebody can decide now. A workflow with a time
+    limit has a `deadline` once it has started.
     """
 
     id: str
@@ -112,6 +121,8 @@ class RunView(msgspec.Struct, frozen=True, kw_only=True):
     is_workflow: bool
     parent: str
     step: str
+    awaiting_approval: list[str]
+    deadline: str
     namespace: str | UnsetType = UNSET
 
 
@@ -165,6 +176,8 @@ def run_view_of(run: Run) -> RunView:
         is_workflow=spec.is_workflow,
         parent=spec.parent,
         step=spec.step,
+        awaiting_approval=awaited_approvals(run),
+        deadline=deadline_of_run(run) if spec.is_workflow else "",
         namespace=namespace_of(spec.job) or UNSET,
     )
 
@@ -297,14 +310,21 @@ class RunRoutes:
         errors=(404, 409, *STORE_ERRORS),
     )
     async def retry_run(
-        self, scope: Scope, run_id: RunId, *, from_failed: FromFailed = False
+        self,
+        scope: Scope,
+        run_id: RunId,
+        *,
+        from_failed: FromFailed = False,
+        from_step: FromStep = "",
     ) -> RunFound:
         """Retry a finished run, as a new run.
 
         A run in doubt that waits for a decision ends as `LOST` first. The run of another user
         also needs the permission to read it, and its files if the new run gets any.
         """
-        run = await self._workflows.retry(run_id, user_of(scope), is_from_failed=from_failed)
+        run = await self._workflows.retry(
+            run_id, user_of(scope), is_from_failed=from_failed, from_step=from_step
+        )
         set_object(scope, run.metadata.name)
         return RunFound(self._to_run_view(run))
 

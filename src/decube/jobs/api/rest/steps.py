@@ -24,9 +24,13 @@ StepName = Annotated[str, Path("The name of a step that is an approval.", exampl
 
 
 class StepDecision(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The request body that approves or rejects a step. The run keeps the `comment`."""
+    """The request body that approves or rejects a step. The run keeps the `comment`.
+
+    `values` are the arguments for the parameters of the approval. A rejection has none.
+    """
 
     comment: str = ""
+    values: dict[str, str] = {}
 
 
 class RunSteps(msgspec.Struct, frozen=True):
@@ -69,9 +73,7 @@ class StepRoutes:
 
         Only a member of the step's groups may, and not the user who requested the run.
         """
-        comment = "" if body is None else body.comment
-        decision = Decision(step, user_of(scope), is_approved=True, comment=comment)
-        return await self._decide(scope, run_id, decision)
+        return await self._decide(scope, run_id, step, body or StepDecision(), is_approved=True)
 
     @post(
         "/api/v1/runs/{id}/steps/{step}/reject",
@@ -86,11 +88,12 @@ class StepRoutes:
 
         Those who may approve it may also reject it.
         """
-        comment = "" if body is None else body.comment
-        decision = Decision(step, user_of(scope), is_approved=False, comment=comment)
-        return await self._decide(scope, run_id, decision)
+        return await self._decide(scope, run_id, step, body or StepDecision(), is_approved=False)
 
-    async def _decide(self, scope: Scope, run_id: str, decision: Decision) -> RunSteps:
+    async def _decide(
+        self, scope: Scope, run_id: str, step: str, body: StepDecision, *, is_approved: bool
+    ) -> RunSteps:
+        decision = Decision(step, user_of(scope), is_approved, body.comment, body.values)
         set_object(scope, f"{run_id}/{decision.step}")
         run = await self._services.workflows.decide(run_id, decision)
         return await run_steps_of(self._services, run)

@@ -96,10 +96,10 @@ class FileTransfer:
         Only a job that `has_succeeded` must have produced all that it declares.
         """
         problems: list[str] = []
-        outputs: dict[str, str] = {}
+        written: dict[str, str] = {}
         files: list[StoredFile] = []
         try:
-            outputs = mask_values(parse_outputs(self._directory.read_outputs()), secrets)
+            written = parse_outputs(self._directory.read_outputs())
         except (DecubeError, OSError) as error:
             problems.append(_describe_error(error, "cannot read $DECUBE_OUTPUTS: "))
         try:
@@ -108,8 +108,14 @@ class FileTransfer:
                 files.append(file)  # noqa: PERF402 - the files before an error are kept
         except (DecubeError, OSError) as error:
             problems.append(_describe_error(error, "cannot read $DECUBE_RESULTS: "))
+        outputs = mask_values(written, secrets)
         if outputs or files:
-            artifacts = Artifacts(attempt=self._number, outputs=outputs, files=tuple(files))
+            artifacts = Artifacts(
+                attempt=self._number,
+                outputs=outputs,
+                files=tuple(files),
+                masked_outputs=tuple(name for name in written if outputs[name] != written[name]),
+            )
             body, path = msgspec.to_builtins(artifacts), f"{self._path}/artifacts"
             try:
                 self._retry(lambda client: client.call("PUT", path, body=body))
