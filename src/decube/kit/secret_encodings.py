@@ -1,9 +1,9 @@
 """Lists the encodings in which a program may print a secret, so that logs can mask all of them.
 
-These are the raw value, its single lines, its base64, hexadecimal, URL and JSON encodings, and the
-quoting of shells. Base64 depends on the length of the preceding data, such as the user name in
-`Authorization: Basic`. So there are three variants, each without the characters that depend on the
-surrounding bytes. Wrapped lines are left to the masker.
+These are the raw value, its single lines, the credentials in it, its base64, hexadecimal, URL and
+JSON encodings, and the quoting of shells. Base64 depends on the length of the preceding data, such
+as the user name in `Authorization: Basic`. So there are three variants, each without the characters
+that depend on the surrounding bytes. Wrapped lines are left to the masker.
 """
 
 from __future__ import annotations
@@ -13,6 +13,8 @@ import json
 import re
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote, quote_plus
+
+from decube.kit.secret_words import assigned_value, secret_words
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -41,18 +43,25 @@ def secret_encodings(secrets: Iterable[str], length_min: int = _DERIVED_LENGTH_M
         value = secret.encode(errors="surrogateescape")
         # `$(cat file)` and `echo $VALUE` drop the last newline of a secret, however short it is.
         encodings |= dict.fromkeys(filter(None, (value, value.rstrip(b"\r\n"))))
+        words = dict.fromkeys(secret_words(value))
+        # Each search slows the log down, so a credential takes the place of its `NAME=` line.
+        lines = [
+            line
+            for line in map(bytes.strip, value.splitlines())
+            if assigned_value(line) not in words
+        ]
         for variant in dict.fromkeys((value, value.strip())):
             encodings |= dict.fromkeys(
                 encoding
-                for encoding in (*_data_encodings(variant), *_shell_quotings(variant))
+                for encoding in (*lines, *_data_encodings(variant), *_shell_quotings(variant))
                 if len(encoding) >= length_min
             )
+        encodings |= words
     return list(encodings)
 
 
 def _data_encodings(value: bytes) -> Iterator[bytes]:
     yield value
-    yield from (line.strip() for line in value.splitlines())
     for text in (quote(value, safe=""), quote(value), quote_plus(value)):
         yield text.encode()
         yield _with_lower_case_escapes(text).encode()
