@@ -37,6 +37,8 @@ Verdict = Literal["accepted", "stale"]
 OUTPUTS_FEATURE: Final = "outputs"
 FILES_FEATURE: Final = "files"
 """The features of executors that report the values of runs, and that transfer their files."""
+SECRET_FILES_FEATURE: Final = "secret-files"  # noqa: S105 - a name
+"""The feature of executors that obey `Assignment.secret_files`."""
 
 SESSION_OVER: Final = "session_over"
 """The `reason` of the 409 response to a request in an expired session."""
@@ -97,6 +99,9 @@ class Assignment(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     variables in `secret_names` are masked in the log. The server resends an assignment until the
     executor reports on it. `result_bytes_max` limits all result files together. An attempt
     `is_urgent` if other runs wait for its result, which is then not held back for a batch.
+
+    The job gets the value of each variable in `secret_files` as a private file, and its path in
+    the variable. A run with such files must require `SECRET_FILES_FEATURE`.
     """
 
     run: str
@@ -105,6 +110,7 @@ class Assignment(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     task: Task
     environment: dict[str, str] = {}
     secret_names: tuple[str, ...] = ()
+    secret_files: tuple[str, ...] = ()
     inputs: tuple[InputFile, ...] = ()
     result_bytes_max: int = 0
     is_urgent: bool = False

@@ -69,6 +69,17 @@ def test_output_exit_code_and_removal(server: JobServer, cluster: Kubernetes) ->
 
 
 @pytest.mark.usefixtures("executor")
+def test_a_secret_file_is_a_volume(server: JobServer, cluster: Kubernetes) -> None:
+    script = 'echo "$KEY"; wc -c <"$KEY"; env | grep -c hunter; ls "${KEY%/*}"'
+    variables = {"KEY": "hunter2\n", "OTHER": "x"}
+    run = server.submit(
+        "sh", "-c", script, image_name=IMAGE, environment=variables, secret_files=("KEY",)
+    )
+    assert server.wait(run).log.split() == [b"/run/decube-secrets/KEY", b"8", b"0", b"KEY"]
+    wait_until(lambda: not cluster.items("secrets"), "the Secret is removed")
+
+
+@pytest.mark.usefixtures("executor")
 def test_missing_images_timeouts_and_cancellation(server: JobServer) -> None:
     missing = server.submit("true", image_name="127.0.0.1:1/none:1")
     script = f"trap 'echo cleaned; exit 5' TERM; {READY}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import tempfile
+from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -43,6 +44,16 @@ def test_a_job_has_only_the_rights_of_its_user(server: JobServer, open_directory
     finally:
         executor.stop()
         executor.close()
+
+
+def test_a_secret_file_belongs_to_the_user_of_the_job(
+    server: JobServer, open_directory: Path
+) -> None:
+    with closing(ExecutorProcess(open_directory / "executor", server.address)) as executor:
+        executor.start("--user", "nobody")
+        script = 'stat -c "%U %a" "$KEY" "${KEY%/*}"; cat "$KEY"'
+        run = server.submit("sh", "-c", script, environment={"KEY": "k"}, secret_files=("KEY",))
+        assert server.wait(run).log == b"nobody 600\nnobody 700\nk"
 
 
 def test_root_must_choose_a_user(executor: ExecutorProcess) -> None:

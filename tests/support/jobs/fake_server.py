@@ -52,6 +52,7 @@ class FakeRun:
     task: Task
     environment: dict[str, str]
     secret_names: tuple[str, ...]
+    secret_files: tuple[str, ...] = ()
     state: str = "PENDING"
     attempt: int = 0
     executor: str = ""
@@ -115,13 +116,15 @@ class JobServer:
         *command: str,
         environment: dict[str, str] | None = None,
         secret_names: tuple[str, ...] = (),
+        secret_files: tuple[str, ...] = (),
         **fields: Any,  # noqa: ANN401 - of a task
     ) -> FakeRun:
         """Queue a run."""
         with self._changed:
             run_id = self._run_ids.new()
             task = Task(command=command, **fields)
-            run = self.runs[run_id] = FakeRun(run_id, task, environment or {}, secret_names)
+            run = FakeRun(run_id, task, environment or {}, secret_names, secret_files)
+            self.runs[run_id] = run
             self._changed.notify_all()
         return run
 
@@ -240,6 +243,7 @@ class JobServer:
                     task=run.task,
                     environment=run.environment,
                     secret_names=run.secret_names,
+                    secret_files=run.secret_files,
                 )
                 for run in waiting
             ),

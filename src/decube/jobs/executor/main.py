@@ -26,7 +26,7 @@ from decube.jobs.executor.servers import ServerTracker
 from decube.jobs.executor.session import ExecutorInfo, is_session_over
 from decube.jobs.executor.transfers.runtime import TransferOptions, TransferringRuntime
 from decube.jobs.executor.transfers.transfer import FileServer
-from decube.jobs.protocol import FILES_FEATURE, OUTPUTS_FEATURE
+from decube.jobs.protocol import FILES_FEATURE, OUTPUTS_FEATURE, SECRET_FILES_FEATURE
 from decube.kit import logging
 from decube.kit.backoff import Backoff
 from decube.kit.errors import Conflict, Unavailable
@@ -43,7 +43,8 @@ if TYPE_CHECKING:
     from decube.jobs.executor.supervisor.spawn import JobUser
 
 _SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
-_ALL_FEATURES: Final = (OUTPUTS_FEATURE, FILES_FEATURE)
+_KUBERNETES_FEATURES: Final = (OUTPUTS_FEATURE, SECRET_FILES_FEATURE)
+_ALL_FEATURES: Final = (*_KUBERNETES_FEATURES, FILES_FEATURE)
 _JOBS_WITH_DEFAULT_FILES_MAX: Final = 200
 """These fit into 1,024 open files. Jobs inherit a higher limit, which `select` cannot handle."""
 _log = structlog.get_logger("decube.executor")
@@ -80,7 +81,7 @@ async def _run_executors(options: ExecutorOptions, instance: str, user: JobUser 
         owner=None if user is None else (user.uid, user.gid),
         is_in_pod=options.runtime in ("container", "kubernetes"),
     )
-    features = (OUTPUTS_FEATURE,) if options.runtime == "kubernetes" else _ALL_FEATURES
+    features = _KUBERNETES_FEATURES if options.runtime == "kubernetes" else _ALL_FEATURES
     executors = []
     for number in range(options.count):
         suffix = f"-{number + 1}" if options.count > 1 else ""

@@ -16,8 +16,9 @@ from decube.containers.processes import terminate_processes
 from decube.containers.registries.puller import ImagePuller
 from decube.containers.types import ContainerConfig, ContainerExit, Mount, Resources, SandboxConfig
 from decube.jobs.executor.runtimes.interface import EXCHANGE, POD_EXCHANGE_PATH
+from decube.jobs.executor.supervisor import secret_files
 from decube.kit.backoff import Backoff, BackoffPolicy
-from decube.kit.errors import DecubeError, Internal, Unavailable, Unimplemented
+from decube.kit.errors import DecubeError, Internal, Unavailable, Unimplemented, system_reason
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -140,8 +141,8 @@ class ContainerdPod:
             image=request["image"],
             log_name=_LOG,
             command=tuple(request["command"]),
-            environment=request["environment"],
-            mounts=(mount,) if exchange.is_dir() else (),
+            environment=secret_files.pod_environment(request),
+            mounts=((mount,) if exchange.is_dir() else ()) + await self._mount_secret_files(),
             resources=Resources(memory_bytes=request["memory_bytes"], cpus=request["cpus"]),
         )
         # Watch the log before starting the container, which can exit at once.
@@ -154,6 +155,19 @@ class ContainerdPod:
             raise Internal(f"cannot start the container: {error.message}") from error
         finally:
             unlink_log_pipe(log)
+
+    async def _mount_secret_files(self) -> tuple[Mount, ...]:
+        """Write the job's secret files, and return their mount if it has any."""
+        if not self._request.get("secret_files"):
+            return ()
+        image = await self._runtime.images.find(self._request["image"])
+        user = "" if image is None else image.user
+        try:
+            source = secret_files.write_for_container(self._request, self._directory, user)
+        except OSError as error:
+            raise Internal(f"cannot write the secret files: {system_reason(error)}") from error
+        path = secret_files.POD_PATH
+        return (Mount(path=path, source=str(source), is_read_only=True, needs_relabel=True),)
 
     async def output(self) -> AsyncIterator[bytes]:
         """Yield the container's output until it has exited."""

@@ -3,8 +3,8 @@
 The environment is in a Secret, so users who may read pods do not see it. If no supervisor removes
 the Job and the Secret, the cluster does: by `ttlSecondsAfterFinished` and an owner reference.
 
-A pod shares no directory with its executor. So it has no files, and its outputs are its termination
-message.
+A pod shares no directory with its executor. So it has no inputs and results, its secret files are a
+volume of that Secret, and its outputs are its termination message.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from decube.jobs.executor.runtimes.interface import EXCHANGE, OUTPUTS
 from decube.jobs.executor.runtimes.kubernetes_api import NamespaceClient, PodLogFollower
 from decube.jobs.executor.runtimes.kubernetes_command import command_for_kubelet, reference_warnings
+from decube.jobs.executor.supervisor.secret_files import POD_PATH, file_contents
 from decube.kit.backoff import Backoff
 from decube.kit.errors import Conflict, DecubeError, Denied, Internal, NotFound, Unavailable
 
@@ -140,6 +141,16 @@ class KubernetesJob:
             "terminationGracePeriodSeconds": _GRACE_S,
             "containers": [container],
         }
+        if files := file_contents(request):
+            items = [{"key": name, "path": name} for name in files]
+            # The files belong to root, and the image can have any user.
+            source = {"secretName": self._name, "items": items, "defaultMode": 0o444}
+            pod["volumes"] = [{"name": "secrets", "secret": source}]
+            container["volumeMounts"] = [
+                {"name": "secrets", "mountPath": POD_PATH, "readOnly": True}
+            ]
+            # These take precedence over the contents in `envFrom`.
+            container["env"] = [{"name": name, "value": f"{POD_PATH}/{name}"} for name in files]
         if settings.service_account:
             pod["serviceAccountName"] = settings.service_account
         metadata: Json = {

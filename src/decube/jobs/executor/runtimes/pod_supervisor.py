@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from decube.containers.types import REGISTRIES_FILE
 from decube.jobs.executor.supervisor.attempts import AttemptTable
 from decube.jobs.executor.supervisor.job import JobFiles, LeaseDeadlines, SupervisedJob
-from decube.jobs.executor.supervisor.protocol import ExecutorConnection
+from decube.jobs.executor.supervisor.protocol import READY, ExecutorConnection
 from decube.kit.backoff import Backoff
 from decube.kit.boot_clock import seconds_since_boot, timestamp
 from decube.kit.errors import DecubeError, system_reason
@@ -143,7 +143,7 @@ class PodSupervisor:
         self._disconnect_executor()
         self._connection = ExecutorConnection(accepted)
         asyncio.get_running_loop().add_reader(accepted, self._receive_commands)
-        self._connection.send([*self._attempts.replay_events(), {"event": "ready"}])
+        self._connection.send([*self._attempts.replay_events(), READY])
 
     def _disconnect_executor(self) -> None:
         if self._connection is not None:

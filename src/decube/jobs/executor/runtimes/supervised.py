@@ -181,7 +181,7 @@ class SupervisedRuntime:
     def start(self, assignment: Assignment) -> None:
         """Tell the supervisor to start a job, or fail it if this runtime cannot run it."""
         task, attempt = assignment.task, attempt_key(assignment.run, assignment.attempt)
-        if problem := self._problem(task):
+        if problem := self._problem(task) or self._secret_files_problem(assignment):
             self._fail_attempt(attempt, problem)
             return
         secrets = [assignment.environment.get(name, "") for name in assignment.secret_names]
@@ -196,8 +196,22 @@ class SupervisedRuntime:
             "log_bytes_max": task.log_bytes_max or LOG_BYTES_MAX_DEFAULT,
             "memory_bytes": task.memory_bytes,
             "cpus": task.cpus,
+            "secret_files": list(assignment.secret_files),
         }
         self._send_command(attempt, {"do": "start", "with": request})
+
+    def _secret_files_problem(self, assignment: Assignment) -> str:
+        if not all(name.isidentifier() for name in assignment.secret_files):
+            return "the name of a secret file is not that of a variable"
+        if missing := set(assignment.secret_files) - assignment.environment.keys():
+            return f"the server sent no content for the secret file {min(missing)}"
+        connection = self._connection
+        if assignment.secret_files and connection is not None and not connection.has_secret_files:
+            return (
+                "the executor's supervisor is of an older release, which has no secret files: "
+                "restart the executor while it runs no job"
+            )
+        return ""
 
     def _fail_attempt(self, attempt: str, reason: str) -> None:
         if self._events is not None:
@@ -274,6 +288,7 @@ class _SupervisorConnection(asyncio.Protocol):
         self, events: RuntimeEvents, on_disconnect: Callable[[_SupervisorConnection], None]
     ) -> None:
         self.ready: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self.has_secret_files = False
         self._closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._events = events
         self._on_disconnect = on_disconnect
@@ -309,6 +324,7 @@ class _SupervisorConnection(asyncio.Protocol):
             if not message["is_running"]:
                 self._events.ended(message["end"], message["log"])
         elif event == "ready":
+            self.has_secret_files = message.get("has_secret_files", False)
             self.ready.set_result(None)
         elif event == "refused":
             self.ready.set_exception(Unavailable(message["message"], hint=message["hint"]))

@@ -173,6 +173,7 @@ class AttemptTable(Generic[JobT]):
         """Save a job's result, and queue an event that tells the executor about it."""
         result = job.result
         self.running.pop(result["id"], None)
+        self.cleaner.add(job.directory.secrets)
         self.cleaner.add(job.directory.work)
         self._ended[result["id"]] = (result, job.slot)
         with contextlib.suppress(OSError):  # the event below still delivers the result

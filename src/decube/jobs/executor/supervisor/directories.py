@@ -1,8 +1,9 @@
 """The directory of each attempt, and its deletion in the background.
 
-    runs/RUN.ATTEMPT/        the attempt's files, until the server has its result
-    runs/RUN.ATTEMPT/work/   the job's working directory, until the job has ended
-    trash/                   directories that are being deleted
+    runs/RUN.ATTEMPT/           the attempt's files, until the server has its result
+    runs/RUN.ATTEMPT/work/      the job's working directory, until the job has ended
+    runs/RUN.ATTEMPT/secrets/   its secret files, just as long
+    trash/                      directories that are being deleted
 
 No directory is used twice, so nothing that a job does to its own reaches another job.
 """
@@ -16,6 +17,7 @@ import stat
 import sys
 from typing import TYPE_CHECKING, Final
 
+from decube.jobs.executor.supervisor.secret_files import SECRETS
 from decube.kit.boot_clock import timestamp
 
 if TYPE_CHECKING:
@@ -34,6 +36,7 @@ class RunDirectory:
     def __init__(self, data_directory: Path, attempt: str) -> None:
         self.path = data_directory / _RUNS / attempt
         self.work = self.path / _WORK
+        self.secrets = self.path / SECRETS
 
     def create(self) -> None:
         """Create the directory unless it exists. Raises `OSError`."""
@@ -69,6 +72,7 @@ class DirectoryCleaner:
             for run in _entries(self._runs)
             if os.path.lexists(run / _WORK)
         ]
+        self._queued += filter(os.path.lexists, (run / SECRETS for run in _entries(self._runs)))
 
     def add(self, path: Path) -> None:
         """Queue a directory, which need not exist."""

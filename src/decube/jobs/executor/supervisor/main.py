@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.jobs.executor.supervisor.job import LeaseDeadlines
 from decube.jobs.executor.supervisor.processes import ProcessTable
-from decube.jobs.executor.supervisor.protocol import ExecutorConnection, Message
+from decube.jobs.executor.supervisor.protocol import READY, ExecutorConnection, Message
 from decube.jobs.executor.supervisor.spawn import OUTLIVED_SIGNALS, JobUser
 from decube.kit.boot_clock import seconds_since_boot
 
@@ -110,7 +110,7 @@ class ProcessSupervisor:
             self._disconnect_executor()
         self._connection, self._is_sent = ExecutorConnection(accepted), True
         self._poll.register(accepted, select.EPOLLIN)
-        self._connection.send([*self._jobs.replay_events(), {"event": "ready"}])
+        self._connection.send([*self._jobs.replay_events(), READY])
 
     def _disconnect_executor(self) -> None:
         if self._connection is not None:

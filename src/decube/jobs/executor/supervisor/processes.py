@@ -23,6 +23,7 @@ from decube.jobs.executor.supervisor.process_tree import (
     find_attempt_processes,
     session_of,
 )
+from decube.jobs.executor.supervisor.secret_files import write_for_process
 from decube.jobs.executor.supervisor.spawn import JobUser, SpawnOptions, spawn
 
 if TYPE_CHECKING:
@@ -73,6 +74,7 @@ class ProcessTable(AttemptTable[ProcessJob]):
         """Start the first process of a job. Raises `OSError` and `ValueError`."""
         directory = str(job.directory.work)
         environment = request["environment"] | {"PWD": directory, ATTEMPT_VARIABLE: request["id"]}
+        environment |= write_for_process(request, job.directory.work)
         if not os.path.isdir(environment.get("HOME", "")):  # noqa: PTH112 - hot path
             environment["HOME"] = directory  # users such as `nobody` have no home
         if request["memory_bytes"] or request["cpus"]:

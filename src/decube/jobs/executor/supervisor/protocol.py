@@ -33,12 +33,14 @@ EndCause = Literal[
 """Why an attempt ended. `lease`: the executor's lease expired. `stopped`: the executor shut down.
 `vanished`: the supervisor was killed or the machine rebooted, so the result is unknown."""
 READ_BYTES: Final = 1 << 16
+READY: Final[Message] = {"event": "ready", "has_secret_files": True}
+"""The last event for a new connection. It names what older supervisors would silently ignore."""
 
 
 class StartRequest(TypedDict):
     """The executor's command to the supervisor to start a job. A limit of 0 means none.
 
-    The runtime `process` ignores `image`.
+    The runtime `process` ignores `image`. The variables in `secret_files` are passed as files.
     """
 
     id: str
@@ -51,6 +53,7 @@ class StartRequest(TypedDict):
     log_bytes_max: int
     memory_bytes: int
     cpus: float
+    secret_files: NotRequired[list[str]]
 
 
 class AttemptResult(TypedDict):
