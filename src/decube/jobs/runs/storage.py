@@ -48,7 +48,7 @@ from decube.store.types import (
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.model.names import Name
+    from decube.model.names import Name, Namespace
     from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
     from decube.store.types import Compare, KeyValue, Operation
@@ -61,21 +61,28 @@ def _accept_any(run: Run) -> None:
     """Skip the validation of a run, because only the server's own state machine writes runs."""
 
 
-def _kind_of_runs(resource: str) -> Kind[Run]:
-    return Kind(
-        resource,
-        "run",
-        Run,
-        _accept_any,
-        is_namespaced=False,
-        check_name=validate_run_id,
-        namespace_of=lambda run: namespace_of(run.spec.job),
-        needs_newer_release=lambda run: run.spec.needs_newer_release,
-    )
+def _namespace_of_run(run: Run) -> Namespace:
+    return namespace_of(run.spec.job)
 
 
-RUNS: Final = _kind_of_runs("runs")
-FINISHED_RUNS: Final = _kind_of_runs("finished-runs")
+RUNS: Final = Kind(
+    "runs",
+    "run",
+    Run,
+    _accept_any,
+    is_namespaced=False,
+    check_name=validate_run_id,
+    namespace_of=_namespace_of_run,
+)
+FINISHED_RUNS: Final = Kind(
+    "finished-runs",
+    "run",
+    Run,
+    _accept_any,
+    is_namespaced=False,
+    check_name=validate_run_id,
+    namespace_of=_namespace_of_run,
+)
 _PREFIX: Final = RUNS.prefix()
 _FINISHED_PREFIX: Final = FINISHED_RUNS.prefix()
 
