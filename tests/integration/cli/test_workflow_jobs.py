@@ -252,6 +252,12 @@ def test_a_loop_is_approved_with_values_and_restarted(decube: Cli) -> None:
         "  output of plan/us: PODS=01",
         "  asks for percent: required; integer",
     ]
+    for words, candidates in (
+        (("approve", run_id), ["ask", "percent="]),
+        (("retry", run_id, "--from-step"), ["plan", "ask", "apply"]),
+    ):
+        completed = decube("__complete", "words", "jobs", *words, "").stdout.splitlines()
+        assert [line.partition("\t")[0] for line in completed] == candidates
     awaiting = ("jobs", "runs", "--state", "awaiting_approval", "--job", "rollout", "-o", "name")
     assert decube(*awaiting).stdout == f"run/{run_id}\n"
     for values, code in (((), 2), (("percent=x",), 2), (("percent=05",), 0)):

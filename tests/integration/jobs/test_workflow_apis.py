@@ -25,7 +25,7 @@ GATES = {
     "name": "gates",
     "steps": [
         step("first", approval={"groups": ["release"], "message": "Go?"}),
-        step("second", "first", approval={"groups": ["release"]}),
+        step("second", "first", approval={"groups": ["release"], "parameters": [{"name": "n"}]}),
     ],
 }
 
@@ -88,7 +88,9 @@ def test_steps_are_approved_rejected_and_retried(node: NodeProcess) -> None:
         wait_for(ann, retry, "SUCCEEDED", "AWAITING_APPROVAL")
         first = call(eve, "ListRunSteps", pb.ListRunStepsRequest(id=retry)).steps[0]
         assert (first.reused_from, first.approval.comment) == (run, "fine")
-        call(bob, "ApproveStep", pb.DecideStepRequest(id=retry, step="second"))
+        decision = pb.DecideStepRequest(id=retry, step="second", values={"n": "01"})
+        second = call(bob, "ApproveStep", decision).steps[1].approval
+        assert (second.parameters[0].type, dict(second.values)) == ("string", {"n": "01"})
     assert ann.call("GET", f"{RUNS}/{retry}", query={"wait": "30"})["run"]["exit_code"] == 0
     wait_for(ann, ignored, "TIMED_OUT")
 

@@ -16,13 +16,19 @@ Candidates = Iterator[tuple[str, str]]
 
 _ITEMS_MAX: Final = 1000
 _RUNS_MAX: Final = 50
-_OPTIONS: Final = {"--job": "job", "--job-name": "job", "--namespace": "namespace"}
+_OPTIONS: Final = {
+    "--namespace": "namespace",
+    **dict.fromkeys(("--job", "--job-name"), "job"),
+    **dict.fromkeys(("--step", "--from-step"), "step"),
+}
 ARGUMENTS: Final = {
     "run": "job parameter...",
     "delete": "job...",
     **dict.fromkeys(("describe", "template", "secrets list"), "job"),
     **dict.fromkeys(("secrets set", "secrets remove"), "job secret"),
-    **dict.fromkeys(("status", "logs", "files", "download", "steps", "approve", "reject"), "run"),
+    **dict.fromkeys(("status", "logs", "files", "download", "steps"), "run"),
+    "approve": "run decision...",
+    "reject": "run approval",
     **dict.fromkeys(("cancel", "retry"), "run..."),
     "schedule create": "new job parameter...",
     "schedule remove": "schedule...",
@@ -51,6 +57,7 @@ def job_candidates(line: _CommandLine) -> Candidates:
     words = line.arguments[1:]
     depth = 2 if " ".join(words[:2]) in ARGUMENTS else 1
     kinds, given = ARGUMENTS.get(" ".join(words[:depth]), "").split(), words[depth:]
+    run = given[0] if given and given[0].isdigit() else ""
     if line.option:
         kind, given = _OPTIONS.get(line.option, ""), []
     elif kinds and not line.current.startswith("-"):
@@ -61,7 +68,7 @@ def job_candidates(line: _CommandLine) -> Candidates:
     if kind in ("", "new"):
         return
     job = dict(zip(kinds, given, strict=False)).get("job", "")
-    for candidate, description in _Sources(line, job).of(kind):
+    for candidate, description in _Sources(line, job, run).of(kind):
         is_new = not any(word.partition("=")[0] == candidate.partition("=")[0] for word in given)
         if kind == "job" and "job..." not in kinds:
             is_new = True  # A schedule is often named after its job.
@@ -70,13 +77,14 @@ def job_candidates(line: _CommandLine) -> Candidates:
 
 
 class _Sources:
-    """Reads the candidates of each kind. `job` is the job that the command line names so far."""
+    """Reads the candidates of each kind. `job` and `run` are what the command names so far."""
 
-    def __init__(self, line: _CommandLine, job: str) -> None:
+    def __init__(self, line: _CommandLine, job: str, run: str) -> None:
         self._client = with_local_token(line.client())
         self._current = line.current
         self._option = line.options.get("--namespace", "")
         self._job = job
+        self._run = run
 
     def of(self, kind: str) -> Candidates:
         sources: dict[str, Callable[[], Candidates]] = {
@@ -84,7 +92,10 @@ class _Sources:
             "schedule": lambda: self._names(SCHEDULES, "job"),
             "trigger": lambda: self._names(TRIGGERS, "job"),
             "run": self._runs,
-            "parameter": self._parameters,
+            "parameter": lambda: self._parameters(self._variables("args")),
+            "step": lambda: ((step["name"], step["state"]) for step in self._steps()),
+            "approval": lambda: self._approvals(has_values=False),
+            "decision": lambda: self._approvals(has_values=True),
             "secret": self._secrets,
             "namespace": self._namespaces,
         }
@@ -109,8 +120,18 @@ class _Sources:
         path = f"{JOBS}/{quote(short_name(name), safe='')}"
         return list(self._client.call("GET", path, query=query)["job"]["env_vars"].get(kind, ()))
 
-    def _parameters(self) -> Candidates:
-        for parameter in self._variables("args"):
+    def _steps(self) -> list[dict[str, Any]]:
+        return self._client.call("GET", f"{RUNS}/{self._run}/steps")["steps"] if self._run else []
+
+    def _approvals(self, *, has_values: bool) -> Candidates:
+        for step in self._steps():
+            if step["state"] == "AWAITING_APPROVAL":
+                yield step["name"], step["state"]
+                if has_values:
+                    yield from self._parameters(step["approval"].get("parameters", []))
+
+    def _parameters(self, declared: list[dict[str, Any]]) -> Candidates:
+        for parameter in declared:
             prefix, description = f"{parameter['name']}=", parameter.get("description", "")
             if not self._current.startswith(prefix):
                 yield prefix, description
