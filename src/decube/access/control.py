@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.access.permissions import PUBLIC
+from decube.access.run_tokens import RunTokenHooks
 from decube.access.server_secrets import wait_for_secret
 from decube.access.state import DAMAGE, REQUIRED, new_secrets, write_state
 from decube.access.state_watcher import AccessStateWatcher
@@ -93,6 +94,7 @@ class AccessControl:
         self.audit: AuditLog | None = None
         self.authenticator: Authenticator | None = None
         self.authorizer: Authorizer | None = None
+        self.run_tokens = RunTokenHooks()
 
     async def open(self) -> None:
         """Read whether access control is on, before any request is served.
@@ -275,6 +277,7 @@ class AccessControl:
             staleness_s_max=self._settings.max_staleness.seconds,
             trusts_all_tokens=lambda: self.is_on or self._settings.insecure_open_routes,
             record_revocation=self.record_revocation,
+            run_tokens=self.run_tokens,
         )
         self.authorizer = self._make_authorizer()
         self._initial_sync_ended.clear()

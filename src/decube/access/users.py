@@ -11,7 +11,9 @@ from decube.model.reserved_keys import OWNER_NAME
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-Method = Literal["anonymous", "certificate", "token", "signed-token", "jwt", "socket", "internal"]
+Method = Literal[
+    "anonymous", "certificate", "token", "signed-token", "run-token", "jwt", "socket", "internal"
+]
 ExecutorLabels = tuple[tuple[str, str], ...]
 
 AUTHENTICATED: Final = "system:authenticated"

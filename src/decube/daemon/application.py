@@ -374,6 +374,7 @@ async def _create_jobs_parts(node: NodeState, dependencies: _PartDependencies) -
         keyring=dependencies.keyring,
         is_leader=lambda: node.leadership.is_leader,
         peers=_peer_directories(node),
+        run_tokens=dependencies.guard.run_tokens,
     )
     return jobs_parts(needs)
 
@@ -405,6 +406,7 @@ async def _create_orchestrator(
     dependencies.metrics.register(part.health)
     real_pods.writer, access_part.role_store = part.flat_pods, part.role_store
     access_part.reports_roles = False
+    access.run_tokens.accounts = part.run_accounts()
     return orchestrator
 
 

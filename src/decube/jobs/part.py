@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from decube.access.permissions import Permission
+from decube.access.run_tokens import RunTokenHooks
 from decube.jobs.api.authorization import JobAuthorization
 from decube.jobs.api.local_access import LocalAccess
 from decube.jobs.api.rest.authentication import authenticated
@@ -28,6 +29,8 @@ from decube.jobs.compat.octavius.registrations import OctaviusRegistrations
 from decube.jobs.definitions.catalog import JobCatalog
 from decube.jobs.definitions.secrets import SecretCipher, SecretService
 from decube.jobs.definitions.service import DefinitionService
+from decube.jobs.identity.policy import AccountPolicy
+from decube.jobs.identity.tokens import RunTokens
 from decube.jobs.key_rotation import KeyRotation
 from decube.jobs.logs.run_lookup import StoredRunLookup
 from decube.jobs.logs.service import open_logs
@@ -94,6 +97,7 @@ class JobsNeeds:
     keyring: Keyring
     is_leader: Callable[[], bool]
     peers: Peers | None = None
+    run_tokens: RunTokenHooks = field(default_factory=RunTokenHooks)
 
 
 def jobs_parts(needs: JobsNeeds) -> tuple[Part, ...]:
@@ -178,6 +182,16 @@ class JobsPart(Part):
         self._deliveries = DeliveryRetention(store, stored_triggers, self._is_leader, clock)
         self._metrics = AutomationMetrics(store, unreadable, self._receiver, self._sender)
         self._register_metrics(needs.metrics)
+        self._connect_identities(environments)
+
+    def _connect_identities(self, environments: EnvironmentBuilder) -> None:
+        """Let jobs name ServiceAccounts, and let all APIs accept the tokens of their runs."""
+        needs, jobs, runs = self._needs, self.services.jobs, self.services.runs
+        policy = jobs.accounts = AccountPolicy(needs.guard, needs.run_tokens)
+        tokens = RunTokens(policy, needs.keyring.identity, runs.get, jobs.get, self._clock)
+        runs.require_accounts, environments.issue_token = policy.require_accounts, tokens.issue
+        self.services.dispatcher.assigner.cluster_of = tokens.cluster_of
+        needs.run_tokens.authenticate = tokens.authenticate
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:
         """Return the REST routes of jobs, secrets, logs, runs, executors and schedules."""

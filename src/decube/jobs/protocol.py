@@ -27,6 +27,7 @@ from typing import Final, Literal
 import msgspec
 
 from decube.jobs.types import InputFile, StoredFile, Task
+from decube.model.servers import ServerInfo
 
 Runtime = Literal["process", "container", "kubernetes", "simulated"]
 ReportedState = Literal[
@@ -39,6 +40,9 @@ FILES_FEATURE: Final = "files"
 """The features of executors that report the values of runs, and that transfer their files."""
 SECRET_FILES_FEATURE: Final = "secret-files"  # noqa: S105 - a name
 """The feature of executors that obey `Assignment.secret_files`."""
+IDENTITY_FEATURE: Final = "service_account"
+"""The feature of executors that give a run the kubeconfig of its ServiceAccount."""
+TOKEN_VARIABLE: Final = "DECUBE_TOKEN"  # noqa: S105 - a name, not a secret
 
 SESSION_OVER: Final = "session_over"
 """The `reason` of the 409 response to a request in an expired session."""
@@ -92,6 +96,14 @@ class Session(msgspec.Struct, frozen=True):
     ttl_seconds: int = 0
 
 
+class RunCluster(msgspec.Struct, frozen=True, kw_only=True):
+    """The namespace of a run's ServiceAccount, the CA of the Kubernetes API, and its servers."""
+
+    namespace: str
+    ca_pem: str
+    servers: tuple[ServerInfo, ...]
+
+
 class Assignment(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An attempt that the executor must start.
 
@@ -99,6 +111,7 @@ class Assignment(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     variables in `secret_names` are masked in the log. The server resends an assignment until the
     executor reports on it. `result_bytes_max` limits all result files together. An attempt
     `is_urgent` if other runs wait for its result, which is then not held back for a batch.
+    A task with a `service_account` has a `cluster`, and its token is the secret `DECUBE_TOKEN`.
 
     The job gets the value of each variable in `secret_files` as a private file, and its path in
     the variable. A run with such files must require `SECRET_FILES_FEATURE`.
@@ -114,6 +127,7 @@ class Assignment(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     inputs: tuple[InputFile, ...] = ()
     result_bytes_max: int = 0
     is_urgent: bool = False
+    cluster: RunCluster | None = None
 
 
 class Artifacts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -124,6 +124,9 @@ class Task(msgspec.Struct, frozen=True, omit_defaults=True):
 
     `outputs` names the values that a successful run writes to the file `$DECUBE_OUTPUTS`, and
     `results` the files that it leaves in the directory `$DECUBE_RESULTS`.
+
+    With a `service_account`, each run gets a token and a kubeconfig for that account of the
+    cluster. It is in the job's namespace; a global job writes `NAMESPACE/NAME`.
     """
 
     image_name: str = ""
@@ -137,6 +140,7 @@ class Task(msgspec.Struct, frozen=True, omit_defaults=True):
     cpus: float = 0.0
     outputs: tuple[str, ...] = ()
     results: tuple[str, ...] = ()
+    service_account: str = ""
 
 
 class StepInput(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -247,7 +251,8 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Its variables are the workflow's parameters, its own `arguments` and its `inputs`; a `job` gets
     those that it declares as parameters. `outputs` and `results` are as in `Task`. The last fields
-    override those of the workflow, or of the `job`; `requires` adds to its labels.
+    override those of the workflow, or of the `job`; `requires` adds to its labels. A command can
+    have another `service_account`, or with "" none; a `job` always has its own.
     """
 
     name: str
@@ -274,6 +279,7 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True):
     cpus: float | None = None
     undoes: tuple[str, ...] | None = None
     for_each: ForEach | None = None
+    service_account: str | None = None
 
 
 class JobSpec(Task, frozen=True, omit_defaults=True):

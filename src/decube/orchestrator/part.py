@@ -13,6 +13,7 @@ from decube.apiserver.app import KubernetesApi
 from decube.apiserver.audit import Auditor
 from decube.apiserver.health import ApiServerReadinessTracker, ControlPlaneHealthReporter
 from decube.apiserver.identity.files import ClusterSecretAndCa, derive_cluster_ca
+from decube.apiserver.identity.revocations import TokenRevocationCache
 from decube.apiserver.identity.signers import NodeCertificateSigner, UserCertificateSigner
 from decube.apiserver.identity.token_key import derive_token_signing_key
 from decube.apiserver.policy_addresses.publisher import NetworkPolicyPeerIpPublisher
@@ -34,6 +35,7 @@ from decube.orchestrator.bootstrap import bootstrap_cluster, create_system_objec
 from decube.orchestrator.migrations.runner import complete_migrations, try_migrating_objects
 from decube.orchestrator.options import DEFAULT_OPTIONS, SCHEDULER, ControlPlaneOptions
 from decube.orchestrator.renewal_forwarding import LeaseRenewalForwarder
+from decube.orchestrator.run_accounts import RunAccounts
 from decube.reconcile.supervisor import Supervisor
 from decube.registry.cache.listers import ObjectLister
 from decube.registry.cache.watch_caches import WatchCacheManager
@@ -165,6 +167,11 @@ class KubernetesControlPlanePart(Part):
             registrar=registrar,
             is_store_remote=self._is_store_remote,
         )
+
+    def run_accounts(self) -> RunAccounts:
+        """Return the source of the ServiceAccounts that jobs name."""
+        revocations = TokenRevocationCache(self._leases, self._clock)
+        return RunAccounts(self._listers, revocations, self.servers, self._identity.ca_pem)
 
     def add_manifest_applier_task(self, directory: Path, server: str) -> Callable[[], str]:
         """Keep a directory of manifests applied. Return a function that names the failing files."""

@@ -26,6 +26,7 @@ _SECRET_TEXT: Final = re.compile(
     -----BEGIN[ ][A-Z ]*PRIVATE[ ]KEY-----.*          # also when the end is cut off
     | (?<![\w-])eyJ[\w-]{8,}+\.[\w.-]++               # a signed token (JWT)
     | \bdecube_[0-9a-f]{8,}+_[\w-]++                  # a token of DeCube
+    | \bdecube_run_[0-9]++_\w++                       # the token of a run
     | \b(?:bearer|basic)\s++[\w.~+/=-]{8,}+
     | (?<=://)[^\s/@]++(?=@)                          # user and password in a URL
     | (?<![\w-])--?[\w-]*(?:password|passwd|secret|token|key)[= ]\S++

@@ -22,12 +22,14 @@ from decube.access.authentication.jwt import TOKEN_LENGTH_MAX, parse_jwt, token_
 from decube.access.authentication.signed_tokens.service import ISSUER, SignedTokens
 from decube.access.authentication.token_cache import HeaderCache, VerifiedTokenCache
 from decube.access.freshness import FreshnessChecker
+from decube.access.run_tokens import RunTokenHooks
 from decube.access.users import ANONYMOUS
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Exhausted, Unauthenticated
 from decube.kit.http.messages import bearer_token
 from decube.kit.ids import RandomIds
 from decube.kit.net.rate_limit import FailureLimiter
+from decube.model.run_tokens import RUN_TOKEN_PREFIX
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -60,7 +62,9 @@ class Authenticator:
         clock: Clock = _SYSTEM_CLOCK,
         trusts_all_tokens: Callable[[], bool] = lambda: True,
         record_revocation: Callable[[str], Awaitable[None]] | None = None,
+        run_tokens: RunTokenHooks | None = None,
     ) -> None:
+        self._run_tokens = run_tokens or RunTokenHooks()
         self._trusts_all_tokens = trusts_all_tokens
         self.tokens = BearerTokens(
             store, unreadable, clock=clock, ids=_IDS, record_revocation=record_revocation
@@ -89,6 +93,8 @@ class Authenticator:
                     self._freshness.check()
                     return self._accept_user(user)
                 token = _parse_bearer_token(credentials.authorization)
+                if token.startswith(RUN_TOKEN_PREFIX):
+                    return self._user_of_run(token)
                 user = self._cached_user(token)
                 if user is None:
                     return self._fetch_user(token, credentials.address)
@@ -174,6 +180,17 @@ class Authenticator:
             raise
         self._verified.add(token, verified)
         return verified.user
+
+    async def _user_of_run(self, token: str) -> User:
+        """Return the user of a run's token, which is never cached: it ends with its run.
+
+        Its failures are not counted, so one late process cannot throttle a shared executor.
+        """
+        try:
+            return await self._run_tokens.authenticate(token)
+        except Unauthenticated as error:
+            error.details = {"reason": "credentials", **error.details}
+            raise
 
     def _accept_user(self, user: User) -> User:
         if user.expires_at_s and user.expires_at_s <= self._clock.unix_s():

@@ -122,6 +122,8 @@ class Tokens:
                 "a signed token cannot create tokens, which would outlive it",
                 hint="use the credential from which it came",
             )
+        if creator.method == "run-token":
+            raise Denied("the token of a run cannot create tokens, which would outlive it")
         if draft.kind == "executor" and ADMINISTRATORS not in creator.groups:
             # A label gets the runs of other executors, so the right to one name is not enough.
             name = "" if draft.labels else draft.name

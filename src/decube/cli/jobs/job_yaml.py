@@ -15,7 +15,7 @@ _STRING_FIELDS: Final = frozenset(
     | {"choices", "default", "pattern", "outputs", "results"}
     | {"job", "needs", "arguments", "groups", "message", "machines_of", "undoes"}
     | {"step", "value", "file", "parameter", "equals", "not_equals"}
-    | {"items", "items_of", "separator"}
+    | {"items", "items_of", "separator", "service_account"}
 )
 """The fields that hold only strings, where YAML would read 3, true or a date as another type."""
 _NUMBERS_BY_LABEL: Final = "max_running_by_label"

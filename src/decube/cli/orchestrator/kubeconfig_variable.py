@@ -2,7 +2,7 @@
 
 | the DeCube server is selected by | `$KUBECONFIG` |
 |---|---|
-| `--address` or a token | is ignored |
+| `--address`, or a token but that of a job's run | is ignored |
 | `DECUBE_ADDRESS` | applies only if it leads to that server: it adds a user and a namespace |
 | a login, or nothing | applies, with a warning if that server responds and is not its cluster |
 
@@ -17,8 +17,9 @@ from urllib.parse import urlsplit
 from decube.client.responses import unexpected_response
 from decube.client.rest import DEFAULT_ADDRESS
 from decube.client.routes import KUBERNETES_MOUNT
-from decube.client.tokens import is_token_given
+from decube.client.tokens import TOKEN_VARIABLE, is_token_given
 from decube.kit.errors import DecubeError, Invalid, Unimplemented
+from decube.model.run_tokens import RUN_TOKEN_PREFIX
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.kubeconfig import ClusterLocation
@@ -62,7 +63,11 @@ def kubeconfigs_from_environment(server: ServerSelector) -> str:
     # An explicit `--address` is a different object than the default, even if it is equal.
     is_default = server.address is DEFAULT_ADDRESS
     is_explicit = not is_default and server.address != os.environ.get("DECUBE_ADDRESS")
-    return "" if is_explicit or is_token_given(server.token_file) else paths
+    # A run gets its token and its kubeconfig together, and only that has its namespace.
+    is_run = not server.token_file and os.environ.get(TOKEN_VARIABLE, "").startswith(
+        RUN_TOKEN_PREFIX
+    )
+    return "" if is_explicit or (is_token_given(server.token_file) and not is_run) else paths
 
 
 def choose_kubeconfigs(server: ServerSelector) -> KubeconfigChoice:

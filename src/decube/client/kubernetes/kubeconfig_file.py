@@ -28,23 +28,27 @@ def encode_pem_data(pem: bytes) -> str:
 
 
 def kubeconfig_of(
-    cluster: Mapping[str, str], credentials: Mapping[str, str], *, user: str
+    cluster: Mapping[str, str], credentials: Mapping[str, str], *, user: str, namespace: str = ""
 ) -> bytes:
     """Return a kubeconfig with one cluster, one user and one context."""
-    return encode_kubeconfig({"decube": cluster}, {user: credentials}, {"decube": user})
+    return encode_kubeconfig({"decube": cluster}, {user: credentials}, {"decube": user}, namespace)
 
 
 def encode_kubeconfig(
-    clusters: Mapping[str, object], users: Mapping[str, object], contexts: Mapping[str, str]
+    clusters: Mapping[str, object],
+    users: Mapping[str, object],
+    contexts: Mapping[str, str],
+    namespace: str = "",
 ) -> bytes:
     """Return a kubeconfig. `contexts` has the user for each cluster; `decube` is current."""
+    default = {"namespace": namespace} if namespace else {}
     config = {
         "apiVersion": "v1",
         "kind": "Config",
         "clusters": [{"name": name, "cluster": fields} for name, fields in clusters.items()],
         "users": [{"name": name, "user": fields} for name, fields in users.items()],
         "contexts": [
-            {"name": name, "context": {"cluster": name, "user": user}}
+            {"name": name, "context": {"cluster": name, "user": user, **default}}
             for name, user in contexts.items()
         ],
         "current-context": "decube",

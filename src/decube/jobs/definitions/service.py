@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.access.guard import OpenGuard
+from decube.access.run_tokens import RunTokenHooks
 from decube.jobs.definitions.listing import list_query
 from decube.jobs.definitions.secrets import JOB_SECRETS
 from decube.jobs.definitions.step_jobs import read_step_jobs
@@ -18,6 +20,8 @@ from decube.jobs.definitions.validation import (
     validate_job,
     validate_qualified_job_name,
 )
+from decube.jobs.identity.accounts import validate_accounts
+from decube.jobs.identity.policy import AccountPolicy
 from decube.jobs.namespaces import GLOBAL, namespace_of, namespace_of_object
 from decube.jobs.types import Job, JobSpec
 from decube.kit.clock import Clock, SystemClock
@@ -36,6 +40,7 @@ from decube.store.types import Delete, KeyRange, RangeRequest
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable
 
+    from decube.access.users import User
     from decube.objects.codec import UnreadableRows
     from decube.objects.pagination import Page
     from decube.store.protocol import Store
@@ -57,7 +62,10 @@ _IDS: Final = RandomIds()
 
 
 class DefinitionService:
-    """CRUD operations on job definitions."""
+    """CRUD operations on job definitions.
+
+    A job with a ServiceAccount can be written only with an `author` whom `accounts` authorizes.
+    """
 
     def __init__(
         self, store: Store, unreadable: UnreadableRows, *, clock: Clock = _CLOCK, ids: Ids = _IDS
@@ -65,11 +73,14 @@ class DefinitionService:
         self._store = store
         self._objects = Objects(store, JOBS, unreadable, clock=clock, ids=ids)
         self._secrets = Objects(store, JOB_SECRETS, unreadable, clock=clock, ids=ids)
+        self.accounts = AccountPolicy(OpenGuard(), RunTokenHooks())
 
-    async def create(self, name: str, spec: JobSpec, labels: dict[str, str]) -> Job:
+    async def create(
+        self, name: str, spec: JobSpec, labels: dict[str, str], *, author: User | None = None
+    ) -> Job:
         """Publish a job. Raises `Invalid` and `AlreadyExists`."""
         job = Job(ObjectMeta(name=Name(name), labels=labels), spec)
-        await self._validate(job)
+        await self._validate(job, author)
         # A job never gets the secrets of a deleted one with the same name.
         leftovers = Delete(KeyRange(self._secrets.key(_NO_NAMESPACE, name)))
         return await self._objects.create(job, companions=Companions(writes=(leftovers,)))
@@ -112,7 +123,13 @@ class DefinitionService:
         return found
 
     async def update(
-        self, name: str, spec: JobSpec, labels: dict[str, str], *, resource_version: str = ""
+        self,
+        name: str,
+        spec: JobSpec,
+        labels: dict[str, str],
+        *,
+        resource_version: str = "",
+        author: User | None = None,
     ) -> Job:
         """Replace the definition of a job, only at `resource_version` if that is given.
 
@@ -120,29 +137,41 @@ class DefinitionService:
         `Conflict`, `Invalid` and `Corrupt`.
         """
         expected = parse_resource_version(resource_version) if resource_version else None
-        await self._validate(Job(ObjectMeta(name=Name(name), labels=labels), spec))
-        return await self._objects.update(
-            _NO_NAMESPACE, name, lambda job: _with_definition(job, spec, labels), expected=expected
-        )
+        await self._validate(Job(ObjectMeta(name=Name(name), labels=labels), spec), author)
 
-    async def preview_create(self, name: str, spec: JobSpec, labels: dict[str, str]) -> Job:
+        def change(job: Job) -> Job:
+            self.accounts.authorize_replacement(author, name, job.spec)
+            return _with_definition(job, spec, labels)
+
+        return await self._objects.update(_NO_NAMESPACE, name, change, expected=expected)
+
+    async def preview_create(
+        self, name: str, spec: JobSpec, labels: dict[str, str], *, author: User | None = None
+    ) -> Job:
         """Return the job that `create` would store, or raise its error."""
         job = Job(ObjectMeta(name=Name(name), labels=labels), spec)
-        await self._validate(job)
+        await self._validate(job, author)
         with suppress(NotFound):
             await self.get(name)
             raise AlreadyExists(f"job {name} already exists")
         return job
 
     async def preview_update(
-        self, name: str, spec: JobSpec, labels: dict[str, str], *, resource_version: str = ""
+        self,
+        name: str,
+        spec: JobSpec,
+        labels: dict[str, str],
+        *,
+        resource_version: str = "",
+        author: User | None = None,
     ) -> Job:
         """Return the job that `update` would store, at its old version, or raise its error."""
         expected = parse_resource_version(resource_version) if resource_version else None
-        await self._validate(Job(ObjectMeta(name=Name(name), labels=labels), spec))
+        await self._validate(Job(ObjectMeta(name=Name(name), labels=labels), spec), author)
         job = await self.get(name)
         if expected is not None and expected != job.metadata.resource_version:
             raise Conflict(f"job {name} is not at resource version {resource_version}")
+        self.accounts.authorize_replacement(author, name, job.spec)
         return _with_definition(job, spec, labels)
 
     async def delete(self, name: str, *, resource_version: str = "") -> bool:
@@ -159,13 +188,19 @@ class DefinitionService:
                 await self._secrets.delete(_NO_NAMESPACE, name, expected=secrets_version)
         return is_deleted
 
-    async def _validate(self, job: Job) -> None:
-        """Validate a job, in a worker thread if that is expensive. Raises `Invalid`."""
-        spec = job.spec
+    async def authorize_secrets(self, name: str, author: User) -> None:
+        """Check that a user may change the secrets of a job, which can choose what it executes."""
+        with suppress(NotFound):
+            self.accounts.authorize_replacement(author, name, (await self.get(name)).spec)
+
+    async def _validate(self, job: Job, author: User | None) -> None:
+        """Validate a job, in a worker thread if that is expensive. Raises `Invalid`, `Denied`."""
+        name, spec = job.metadata.name, job.spec
         await offload(len(job.metadata.labels) + parameters_weight(spec), validate_job, job)
         await offload(steps_weight(spec), validate_steps, spec)
-        if spec.steps:
-            await read_step_jobs(job.metadata.name, spec, self.get)
+        validate_accounts(name, spec)
+        jobs = await read_step_jobs(name, spec, self.get) if spec.steps else {}
+        self.accounts.authorize_change(author, name, spec, jobs)
 
     async def _secrets_resource_version(self, name: str) -> ResourceVersion | None:
         try:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
+from decube.jobs.identity.accounts import names_account
 from decube.jobs.types import Task
 from decube.kit.errors import Invalid
 
@@ -113,6 +114,8 @@ def task_of_step(step: Step, defaults: Task, jobs: Mapping[str, StepJob]) -> Tas
     if not step.job:
         fields["image_name"] = step.image_name or base.image_name
         fields |= {"command": step.command, "outputs": step.outputs, "results": step.results}
+        if step.service_account is not None:
+            fields["service_account"] = step.service_account
     return Task(**fields)
 
 
@@ -151,6 +154,7 @@ def needs_newer_release(*specs: JobSpec) -> bool:
     """Return whether one of some jobs has a field that servers of 0.1 would silently ignore."""
     return any(
         spec.workflow_timeout_seconds
+        or names_account(spec)
         or any(step.for_each or (step.approval and step.approval.parameters) for step in spec.steps)
         for spec in specs
     )

@@ -16,6 +16,7 @@ from decube.containers.types import CONTAINERD_SOCKET
 from decube.jobs.executor.client import ExecutorClient, TokenSource
 from decube.jobs.executor.data_directory import lock_data_directory, wait_until_deleted
 from decube.jobs.executor.executor import ExecutorWorker
+from decube.jobs.executor.identity import IdentityRuntime
 from decube.jobs.executor.runtimes.simulated import SimulatedJobRuntime
 from decube.jobs.executor.runtimes.supervised import (
     containerd_runtime,
@@ -26,7 +27,12 @@ from decube.jobs.executor.servers import ServerTracker
 from decube.jobs.executor.session import ExecutorInfo, is_session_over
 from decube.jobs.executor.transfers.runtime import TransferOptions, TransferringRuntime
 from decube.jobs.executor.transfers.transfer import FileServer
-from decube.jobs.protocol import FILES_FEATURE, OUTPUTS_FEATURE, SECRET_FILES_FEATURE
+from decube.jobs.protocol import (
+    FILES_FEATURE,
+    IDENTITY_FEATURE,
+    OUTPUTS_FEATURE,
+    SECRET_FILES_FEATURE,
+)
 from decube.kit import logging
 from decube.kit.backoff import Backoff
 from decube.kit.errors import Conflict, Unavailable
@@ -43,7 +49,7 @@ if TYPE_CHECKING:
     from decube.jobs.executor.supervisor.spawn import JobUser
 
 _SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
-_KUBERNETES_FEATURES: Final = (OUTPUTS_FEATURE, SECRET_FILES_FEATURE)
+_KUBERNETES_FEATURES: Final = (OUTPUTS_FEATURE, SECRET_FILES_FEATURE, IDENTITY_FEATURE)
 _ALL_FEATURES: Final = (*_KUBERNETES_FEATURES, FILES_FEATURE)
 _JOBS_WITH_DEFAULT_FILES_MAX: Final = 200
 """These fit into 1,024 open files. Jobs inherit a higher limit, which `select` cannot handle."""
@@ -82,11 +88,14 @@ async def _run_executors(options: ExecutorOptions, instance: str, user: JobUser 
         is_in_pod=options.runtime in ("container", "kubernetes"),
     )
     features = _KUBERNETES_FEATURES if options.runtime == "kubernetes" else _ALL_FEATURES
-    executors = []
+    executors, access = [], servers.access_for_jobs()
     for number in range(options.count):
         suffix = f"-{number + 1}" if options.count > 1 else ""
         files = FileServer(options.name + suffix, servers.copy_client, signed)
-        runtime = TransferringRuntime(_create_runtime(options, instance, user), files, transfers)
+        inner = IdentityRuntime(
+            _create_runtime(options, instance, user), access, options.directory()
+        )
+        runtime = TransferringRuntime(inner, files, transfers)
         labels = {"runtime": options.runtime, **options.labels}
         info = ExecutorInfo(instance + suffix, labels, options.capacity, options.runtime, features)
         client = ExecutorClient(http, token, options.name + suffix)

@@ -21,15 +21,17 @@ from decube.client.responses import decode_response
 from decube.client.rest import RestClient
 from decube.client.routes import KUBERNETES
 from decube.client.tokens import validate_token, with_token
+from decube.jobs.executor.identity import ServerAccess
 from decube.kit.clock import SystemClock
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import DecubeError, Unimplemented, system_reason
 from decube.kit.files import replace_file
+from decube.kit.text import read_text
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.jobs.executor.options import ExecutorOptions
+    from decube.jobs.executor.options import ClusterOptions, ExecutorOptions
 
 _FILE: Final = "servers.json"
 _REFRESH_S: Final = 10.0
@@ -42,6 +44,17 @@ class _SavedServers(msgspec.Struct, frozen=True):
     configured: str = ""
     urls: tuple[str, ...] = ()
     ca_pem: str = ""
+
+
+def _ca_of(cluster: ClusterOptions) -> str:
+    """Return the CA of the cluster in which jobs run. The supervisor reports a bad kubeconfig."""
+    from decube.client.kubernetes.kubeconfig_entries import open_context  # noqa: PLC0415 - rare
+
+    try:
+        with open_context(cluster.kubeconfig, cluster.context, last_entry_wins=True) as found:
+            return found.cluster.pem("certificate-authority").decode()
+    except DecubeError:
+        return ""
 
 
 class ServerTracker:
@@ -74,6 +87,20 @@ class ServerTracker:
     def copy_client(self) -> RestClient:
         """Return a client without a token. All share the TLS context and idle connections."""
         return copy.copy(self._client)
+
+    def access_for_jobs(self) -> ServerAccess:
+        """Return how jobs with a ServiceAccount reach the servers. Raises `OSError`."""
+        options, client = self._options, self._client
+        cacert = options.tls.cacert
+        is_in_container = options.runtime == "container" and options.network == "pod"
+        return ServerAccess(
+            urls=lambda: tuple(url + client.destination.base for url in client.urls),
+            ca_pem=self._ca_pem or (read_text(cacert) if cacert else ""),
+            needs_certificate=options.tls.cert is not None,
+            runs_images=options.runtime == "container",
+            is_isolated=is_in_container or options.runtime == "kubernetes",
+            pods_ca_pem=_ca_of(options.cluster) if options.runtime == "kubernetes" else "",
+        )
 
     async def run(self) -> None:
         """Learn and save the servers until cancelled. Returns if the server cannot list them."""

@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation
 
+    RequireAccounts = Callable[[str, JobSpec, Mapping[str, StepJob]], Awaitable[None]]
     InputsOf = Callable[
         [Job, Mapping[str, str], User, Sequence[InputFile]], Awaitable[tuple[InputFile, ...]]
     ]
@@ -60,15 +61,16 @@ async def _no_inputs(*_request: object) -> tuple[InputFile, ...]:
     return ()
 
 
-async def _allow_reads(*_request: object) -> None:
-    """Authorize every read."""
+async def _allow(*_request: object) -> None:
+    """Accept every request."""
 
 
 class RunService:
     """Queues, reads, cancels and retries runs.
 
     `inputs_of` looks up the uploads that the arguments of a job name. `authorize_read` raises
-    `Denied` unless a user may read a resource of a run.
+    `Denied` unless a user may read a resource of a run. `require_accounts` raises unless the
+    ServiceAccounts of a job and its steps can be used.
     """
 
     def __init__(
@@ -80,7 +82,8 @@ class RunService:
         self._clock = clock
         self.new_id = RunIdGenerator(clock).new
         self.inputs_of: InputsOf = _no_inputs
-        self.authorize_read: Callable[[User, str, str], Awaitable[None]] = _allow_reads
+        self.authorize_read: Callable[[User, str, str], Awaitable[None]] = _allow
+        self.require_accounts: RequireAccounts = _allow
 
     async def queue(
         self,
@@ -261,6 +264,7 @@ class RunService:
                 secret_parameters=tuple(secret),
                 earlier_users=request.earlier_users,
             )
+        await self.require_accounts(request.job, job.spec, spec.step_jobs)
         metadata = ObjectMeta(
             name=self.new_id(),
             namespace=namespace_of(request.job),

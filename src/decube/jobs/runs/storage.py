@@ -65,6 +65,10 @@ def _namespace_of_run(run: Run) -> Namespace:
     return namespace_of(run.spec.job)
 
 
+def _needs_newer_release(run: Run) -> bool:
+    return run.spec.needs_newer_release or bool(run.spec.task.service_account)
+
+
 RUNS: Final = Kind(
     "runs",
     "run",
@@ -73,6 +77,7 @@ RUNS: Final = Kind(
     is_namespaced=False,
     check_name=validate_run_id,
     namespace_of=_namespace_of_run,
+    needs_newer_release=_needs_newer_release,
 )
 FINISHED_RUNS: Final = Kind(
     "finished-runs",
@@ -82,6 +87,7 @@ FINISHED_RUNS: Final = Kind(
     is_namespaced=False,
     check_name=validate_run_id,
     namespace_of=_namespace_of_run,
+    needs_newer_release=_needs_newer_release,
 )
 _PREFIX: Final = RUNS.prefix()
 _FINISHED_PREFIX: Final = FINISHED_RUNS.prefix()

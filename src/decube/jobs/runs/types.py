@@ -154,6 +154,7 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     requesters of a workflow too: those of retried runs, and the authors of a schedule or trigger.
     `parameter_types` has its parameters that are not secret. `outer_deadline` is when the workflow
     around it times out. If it `needs_newer_release`, servers of 0.1 would misread its steps.
+    `approvers` gave the approvals before a step, also those in the workflows around it.
     """
 
     job: str = ""
@@ -188,6 +189,7 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     workflow_timeout_seconds: int = 0
     outer_deadline: str = ""
     needs_newer_release: bool = False
+    approvers: tuple[str, ...] = ()
     revision: str = ""
     log_groups: tuple[str, ...] = ()
 

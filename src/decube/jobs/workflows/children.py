@@ -59,6 +59,7 @@ def build_child(
         step=step.name,
         is_inline=not step.job,
         log_groups=workflow.log_groups,
+        approvers=_approvers_of(workflow, step, statuses),
     )
     if step.job:
         spec = _as_run_of_job(spec, step.job, parent)
@@ -74,6 +75,18 @@ def build_child(
         spec = replace(spec, features=required_features(spec.task, spec.inputs))
     labels = workflow.step_jobs[step.job].labels if step.job else parent.metadata.labels
     return Run(replace(metadata, namespace=parent.metadata.namespace, labels=labels), spec)
+
+
+def _approvers_of(
+    workflow: RunSpec, step: Step, statuses: Mapping[str, StepStatus]
+) -> tuple[str, ...]:
+    """Return who gave the approvals before a step, and before its workflow."""
+    given = [
+        status for status in statuses.values() if status.decided_by and status.state == "SUCCEEDED"
+    ]
+    earlier = ancestors_of(workflow.steps)[step.name] if given else ()
+    own = (status.decided_by for status in given if status.name in earlier)
+    return tuple(dict.fromkeys((*workflow.approvers, *own)))
 
 
 def _failed_step(

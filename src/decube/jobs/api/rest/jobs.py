@@ -35,7 +35,7 @@ from decube.kit.errors import Invalid
 from decube.model import labels
 from decube.model.names import quoted
 from decube.model.selector import parse_selector
-from decube.serving.rest.access import set_dry_run, set_object
+from decube.serving.rest.access import set_dry_run, set_object, user_of
 from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.openapi.schemas import label_map
 from decube.serving.rest.parameters import (
@@ -173,6 +173,7 @@ class JobView(JobSpec, frozen=True, kw_only=True, omit_defaults=False):
     name: str
     namespace: str | UnsetType = UNSET
     restrict_logs: bool | UnsetType = UNSET  # type: ignore[assignment]
+    service_account: str | UnsetType = UNSET  # type: ignore[assignment]
     labels: dict[str, str]
     created_at: str
     updated_at: str
@@ -222,7 +223,9 @@ def job_view_of(job: Job) -> JobView:
     metadata = job.metadata
     return JobView(
         # Released servers, to which a client may send this, reject the newer fields.
-        **msgspec.structs.asdict(job.spec) | {"restrict_logs": job.spec.restrict_logs or UNSET},
+        **msgspec.structs.asdict(job.spec)
+        | {"restrict_logs": job.spec.restrict_logs or UNSET}
+        | {"service_account": job.spec.service_account or UNSET},
         name=metadata.name,
         namespace=namespace_of(metadata.name) or UNSET,
         labels=metadata.labels,
@@ -300,7 +303,9 @@ class JobRoutes:
         if dry_run:
             set_dry_run(scope)
         create = self._jobs.preview_create if dry_run else self._jobs.create
-        job = await create(body.qualified_name(namespace), body.spec(), body.labels)
+        job = await create(
+            body.qualified_name(namespace), body.spec(), body.labels, author=user_of(scope)
+        )
         return await self._stored_response(201, job)
 
     @get(
@@ -355,7 +360,9 @@ class JobRoutes:
         update = self._jobs.preview_update if dry_run else self._jobs.update
 
         async def write(expected: str) -> Job:
-            return await update(name, spec, body.labels, resource_version=expected)
+            return await update(
+                name, spec, body.labels, resource_version=expected, author=user_of(scope)
+            )
 
         job = await condition.write("job", partial(self._jobs.get, name), write)
         return await self._stored_response(200, job)

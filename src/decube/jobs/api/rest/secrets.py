@@ -9,6 +9,8 @@ import msgspec
 from decube.jobs.api.rest.authentication import JobNamespace
 from decube.jobs.api.rest.jobs import JobName
 from decube.jobs.namespaces import qualify
+from decube.serving.rest.access import user_of
+from decube.serving.rest.asgi import Scope
 from decube.serving.rest.parameters import Path
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import Deleted
@@ -87,10 +89,16 @@ class SecretRoutes:
         errors=(404, *STORE_ERRORS),
     )
     async def set_job_secret(
-        self, name: JobName, secret: DeclaredSecret, body: SecretValue, namespace: JobNamespace = ""
+        self,
+        scope: Scope,
+        name: JobName,
+        secret: DeclaredSecret,
+        body: SecretValue,
+        namespace: JobNamespace = "",
     ) -> SecretStored:
         """Set a secret of a job."""
         job = await self._jobs.get(qualify(namespace, name))
+        self._jobs.accounts.authorize_replacement(user_of(scope), job.metadata.name, job.spec)
         await self._secrets.set(job, secret, body.value)
         await self._unblock(job.metadata.name)
         return SecretStored(secret)
@@ -101,9 +109,10 @@ class SecretRoutes:
         errors=STORE_ERRORS,
     )
     async def remove_job_secret(
-        self, name: JobName, secret: DeclaredSecret, namespace: JobNamespace = ""
+        self, scope: Scope, name: JobName, secret: DeclaredSecret, namespace: JobNamespace = ""
     ) -> Deleted:
         """Remove the value of a secret."""
+        await self._jobs.authorize_secrets(qualify(namespace, name), user_of(scope))
         return Deleted(await self._secrets.remove(qualify(namespace, name), secret))
 
     @post("/api/v1/job-secrets/encrypt-again", needs("update", "jobs/secrets"), errors=STORE_ERRORS)

@@ -166,8 +166,7 @@ class ProctorRoutes:
         return await with_text_errors(self._save_metadata(scope, body))
 
     async def _save_metadata(self, scope: Scope, body: bytes) -> ASGIApp:
-        self._user_of(scope)
-        jobs = self._services.jobs
+        user, jobs = self._user_of(scope), self._services.jobs
         for metadata in decode_body(tuple[ProctorMetadata, ...], body, "malformed request"):
             try:
                 job = await jobs.get(qualify(GLOBAL, metadata.name))
@@ -175,7 +174,7 @@ class ProctorRoutes:
                 await jobs.create(metadata.name, metadata.applied_to(JobSpec()), {})
             else:
                 spec = metadata.applied_to(job.spec)
-                await jobs.update(metadata.name, spec, job.metadata.labels)
+                await jobs.update(metadata.name, spec, job.metadata.labels, author=user)
         return text_response(CREATED)
 
     @proctor_post("/secret", needs("update", "jobs/secrets"))
@@ -185,10 +184,11 @@ class ProctorRoutes:
         return await with_text_errors(self._save_secrets(scope, body))
 
     async def _save_secrets(self, scope: Scope, body: bytes) -> ASGIApp:
-        self._user_of(scope)
+        user = self._user_of(scope)
         request = decode_body(SecretsRequest, body, "malformed request")
         values, secrets = request.secrets, self._services.secrets
         job = await self._services.jobs.get(qualify(GLOBAL, request.job_name))
+        self._services.jobs.accounts.authorize_replacement(user, job.metadata.name, job.spec)
         for name, value in values.items():
             await secrets.set(job, name, value)
         for name in await secrets.names(job.metadata.name):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from decube.jobs.protocol import Assignment, Stop
+from decube.jobs.protocol import TOKEN_VARIABLE, Assignment, RunCluster, Stop
 from decube.jobs.runs.dispatch.queue import cached_row, run_id_of, run_key
 from decube.jobs.runs.dispatch.sessions import Executor, ExecutorSessions, session_over
 from decube.jobs.runs.states import assign, block, explain_assignment, fail_pending
@@ -55,6 +55,7 @@ class RunAssigner:
         self._clock = clock
         self._server = server
         self.result_bytes_max = self.log_bytes_max = 0
+        self.cluster_of: Callable[[Run], RunCluster | None] = lambda _: None
         self._sent_at: dict[str, float] = {}
 
     async def assign(self, executor: Executor, claims: Sequence[RunClaim]) -> list[Assignment]:
@@ -115,17 +116,20 @@ class RunAssigner:
 
     def _build_assignment(self, run: Run, environment: dict[str, str]) -> Assignment:
         self._sent_at[run.metadata.name] = self._clock.monotonic_s()
-        task = run.spec.task
+        task, secret_names, cluster = run.spec.task, run.spec.secret_names, None
+        if task.service_account:
+            secret_names, cluster = (*secret_names, TOKEN_VARIABLE), self.cluster_of(run)
         return Assignment(
             run=run.metadata.name,
             attempt=run.status.attempt,
             job=run.spec.job,
             task=replace(task, log_bytes_max=task.log_bytes_max or self.log_bytes_max),
             environment=environment,
-            secret_names=run.spec.secret_names,
+            secret_names=secret_names,
             inputs=run.spec.inputs,
             result_bytes_max=self.result_bytes_max if task.results else 0,
             is_urgent=bool(run.spec.parent),
+            cluster=cluster,
         )
 
     async def unacknowledged(self, session: str) -> list[Assignment]:

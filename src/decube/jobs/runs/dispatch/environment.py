@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.jobs.definitions.steps import EXECUTOR_VARIABLE, STEP_VARIABLE, WORKFLOW_VARIABLE
 from decube.jobs.namespaces import short_name
+from decube.jobs.protocol import TOKEN_VARIABLE
 from decube.kit.errors import NotFound, Unavailable
 
 if TYPE_CHECKING:
@@ -22,15 +23,28 @@ if TYPE_CHECKING:
 _TAG_DEFAULT: Final = "latest"
 
 
+async def _no_token(run: Run) -> str:
+    raise Unavailable(f"job {run.spec.job} has a service_account, but this server issues no tokens")
+
+
 class EnvironmentBuilder:
     """Builds the environment variables of runs, decrypting their secrets."""
 
     def __init__(self, catalog: JobCatalog) -> None:
         self._catalog = catalog
+        self.issue_token: Callable[[Run], Awaitable[str]] = _no_token
 
     def for_batch(self) -> Environment:
-        """Return a `build` for one batch of runs, which reads each job's secrets only once."""
-        return EnvironmentBuilder(self._catalog.cached()).build
+        """Return a `build` for dispatch, which adds tokens, and reads each job's secrets once."""
+        build = EnvironmentBuilder(self._catalog.cached()).build
+
+        async def build_with_token(run: Run) -> dict[str, str]:
+            variables = await build(run)
+            if run.spec.task.service_account:
+                variables[TOKEN_VARIABLE] = await self.issue_token(run)
+            return variables
+
+        return build_with_token
 
     async def build(self, run: Run) -> dict[str, str]:
         """Return a run's environment variables. Raises `DecubeError` if secrets are unreadable.

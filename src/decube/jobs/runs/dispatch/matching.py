@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.jobs.namespaces import GRANT_PREFIX, namespace_of
-from decube.jobs.protocol import FILES_FEATURE, OUTPUTS_FEATURE
+from decube.jobs.protocol import FILES_FEATURE, IDENTITY_FEATURE, OUTPUTS_FEATURE
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -24,7 +24,9 @@ _FEATURE_PREFIX: Final = " feature "
 
 def required_features(task: Task, inputs: Sequence[InputFile]) -> tuple[str, ...]:
     """Return the features that an executor needs to run a task with these files."""
-    features = (OUTPUTS_FEATURE,) if task.outputs else ()
+    features: tuple[str, ...] = (OUTPUTS_FEATURE,) if task.outputs else ()
+    if task.service_account:
+        features += (IDENTITY_FEATURE,)
     return (*features, FILES_FEATURE) if task.results or inputs else features
 
 

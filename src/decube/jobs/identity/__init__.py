@@ -1,0 +1,1 @@
+"""The identity of runs: their ServiceAccounts, their tokens, and OIDC tokens for other services."""

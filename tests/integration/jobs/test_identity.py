@@ -1,0 +1,178 @@
+"""Runs that act as a ServiceAccount: their kubeconfig, their token, and who may publish them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import httpx2
+import pytest
+from tests.support.jobs.executor_process import ExecutorProcess
+from tests.support.jobs.plain_http import NO_CAS
+from tests.support.jobs.runbooks import (
+    ACCOUNT,
+    HOLD,
+    LEAK,
+    SHOP,
+    Member,
+    Shop,
+    leaked_token,
+    rejection_of,
+    tools_on_path,
+)
+from tests.support.orchestrator.server import Orchestrator
+from tests.support.waiting import wait_until
+
+from decube.client.routes import JOBS, RUNS, SIGNED_TOKENS, TOKENS
+from decube.kit.errors import DecubeError, Denied, Invalid, NotFound
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+CONFIG_MAPS = "/kubernetes/api/v1/namespaces/shop/configmaps"
+
+
+@pytest.fixture(scope="module")
+def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
+    directory, tools = tmp_path_factory.mktemp("identity"), tools_on_path()
+    with Orchestrator(directory, DECUBE_JOBS_PROCTOR_API="true") as node:
+        node.ensure_started()
+        shop, executor = Shop(node), ExecutorProcess(directory / "executor", node.rest_address)
+        executor.start(*shop.executor_options(executor), environment=tools)
+        try:
+            yield shop
+        finally:
+            executor.close()
+
+
+def test_kubectl_helm_and_decube_act_as_the_account_in_its_namespace(shop: Shop) -> None:
+    script = """
+        kubectl create configmap made --from-literal a=1
+        kubectl auth can-i get pods -n default --quiet || echo no
+        helm list --short
+        decube get configmap made -o name
+        decube jobs list -n shop -o name
+        stat -c %a "$KUBECONFIG"
+        echo "$DECUBE_TOKEN"; grep '"token"' "$KUBECONFIG" | tr -d ' '
+    """
+    shop.sam.publish("tools", script)
+    assert shop.rita.output("tools").splitlines() == [
+        *("configmap/made created", "no", "configmap/made", "job/shop/tools", "600"),
+        *("***", '"token":"***"'),
+    ]
+    with pytest.raises(DecubeError, match="403"):
+        shop.rita.call("GET", CONFIG_MAPS)
+
+
+def test_a_token_ends_with_its_attempt_and_yields_no_other(shop: Shop, tmp_path: Path) -> None:
+    file, address = tmp_path / "go", shop.node.rest_address
+    script = f'{LEAK}; {HOLD}; rm "$file" "$file.token"; test -e "$file.last"'
+    shop.sam.publish("twice", script, retries={"max": 1, "delay_seconds": 0})
+    run_id = shop.rita.start("twice", file)
+    first = Member(address, leaked_token(file))
+    assert first.call("GET", CONFIG_MAPS)["kind"] == "ConfigMapList"
+    for path, body in ((SIGNED_TOKENS, {}), (TOKENS, {"name": ACCOUNT})):
+        with pytest.raises(Denied):
+            first.call("POST", path, body=body)
+    assert "of this cluster" in rejection_of(address, first.token.replace("_1_", "_2_"))
+
+    file.touch()
+    wait_until(lambda: shop.rita.run(run_id)["attempt"] == 2, "the second attempt")
+    second = leaked_token(file)
+    assert "is not in attempt 1 any more" in rejection_of(address, first.token)
+    assert not rejection_of(address, second)
+
+    (tmp_path / "go.last").touch()
+    file.touch()
+    assert shop.rita.wait(run_id)["state"] == "SUCCEEDED"
+    assert f"its run {run_id} has ended" in rejection_of(address, second)
+    with pytest.raises(DecubeError, match="401"):
+        Member(address, second).call("GET", CONFIG_MAPS)
+    for stored in filter(lambda path: path.is_file(), (shop.node.directory / "data").rglob("*")):
+        if stored.stat().st_size < 1 << 27:
+            assert second.encode() not in stored.read_bytes(), stored
+
+
+def test_deleting_the_account_ends_its_tokens_for_good(shop: Shop, tmp_path: Path) -> None:
+    accounts, file = "/api/v1/namespaces/shop/serviceaccounts", tmp_path / "go"
+    shop.sam.publish("doomed", f"{LEAK}; {HOLD}", service_account="doomed")
+    with pytest.raises(NotFound, match="kubectl create serviceaccount doomed -n shop"):
+        shop.rita.start("doomed", file)
+    shop.add_account("doomed")
+    shop.rita.start("doomed", file)
+    token = leaked_token(file)
+    Member(shop.node.rest_address, token).call("GET", CONFIG_MAPS)
+    shop.ada.call("DELETE", f"/kubernetes{accounts}/doomed")
+    shop.create(accounts, "doomed")
+    assert "shop/doomed was deleted" in rejection_of(shop.node.rest_address, token)
+    file.touch()
+
+
+def test_every_change_of_what_runs_needs_the_right_to_the_account(shop: Shop) -> None:
+    writes = ["get", "create", "update", "delete"]
+    eve = shop.add("eve", {"jobs": writes, "jobs/secrets": writes, "runs": ["create", "get"]})
+    shop.sam.publish("guarded", "true", env_vars={"secrets": [{"name": "SCRIPT"}]})
+    path, plain = f"{JOBS}/guarded", {"command": ["id"]}
+    step = {"name": "a", "command": ["id"], "service_account": "deployer"}
+    moved = {"name": "a", "job": "guarded", "requires": {"owner": "eve"}}
+    for method, route, body in (
+        ("POST", JOBS, {"name": "own", **plain, "service_account": "deployer"}),
+        ("POST", JOBS, {"name": "own", "steps": [step]}),
+        ("POST", JOBS, {"name": "own", "steps": [moved]}),
+        ("PUT", path, {**plain, "service_account": "deployer"}),
+        ("PUT", path, plain),
+        ("PUT", f"{path}/secrets/SCRIPT", {"value": "id"}),
+        ("DELETE", f"{path}/secrets/SCRIPT", None),
+    ):
+        with pytest.raises(Denied, match="create on serviceaccounts/token for deployer"):
+            eve.call(method, route, query=SHOP, body=body)
+    eve.publish("calls", service_account="", steps=[{"name": "a", "job": "guarded"}])
+
+    # A queued run must not get the secrets of another job with the same name.
+    run_id = eve.start("guarded")
+    eve.call("DELETE", path, query=SHOP)
+    eve.publish("guarded", "true", service_account="", env_vars={"secrets": [{"name": "SCRIPT"}]})
+    eve.call("PUT", f"{path}/secrets/SCRIPT", query=SHOP, body={"value": "id"})
+    assert eve.wait(run_id)["state"] == "FAILED"
+
+
+def test_proctors_routes_need_that_right_too(shop: Shop) -> None:
+    job = {"name": "global", "command": ["true"], "env_vars": {"secrets": [{"name": "KEY"}]}}
+    with pytest.raises(Invalid, match="write NAMESPACE/NAME"):
+        shop.ada.call("POST", JOBS, body=job | {"service_account": "deployer"})
+    shop.ada.call("POST", JOBS, body=job | {"service_account": "shop/deployer"})
+    rules = [{"apiGroups": ["decube"], "resources": ["jobs", "jobs/secrets"], "verbs": ["*"]}]
+    shop.create("/apis/rbac.authorization.k8s.io/v1/clusterroles", "publisher", rules=rules)
+    pat = shop.add("pat")
+    assert shop.ada.cli("access", "grant", "publisher", "--user", "pat").returncode == 0
+    for route, body in (
+        ("/jobs/metadata", [{"name": "global", "image_name": "other"}]),
+        ("/jobs/secrets", {"job_name": "global", "secrets": {"KEY": "x"}}),
+    ):
+        url, headers = f"http://{shop.node.rest_address}{route}", {"Access-Token": pat.token}
+        response = httpx2.post(url, json=body, headers=headers, verify=NO_CAS)
+        assert (response.status_code, "serviceaccounts/token" in response.text) == (403, True)
+    assert not shop.ada.call("GET", f"{JOBS}/global")["job"]["image_name"]
+
+
+def test_each_step_has_the_account_of_the_job_that_contains_its_command(shop: Shop) -> None:
+    shop.add_account("other")
+    report = 'echo "USER=$(test -z "$KUBECONFIG" || kubectl auth whoami -o jsonpath={..username})"'
+    task = {"command": ["sh", "-ec", f'{report} >"$DECUBE_OUTPUTS"'], "outputs": ["USER"]}
+    shop.sam.publish("plain", service_account="", **task)
+    steps = [
+        {"name": "default", **task},
+        {"name": "other", **task, "service_account": "other"},
+        {"name": "none", **task, "service_account": ""},
+        {"name": "job", "job": "plain"},
+    ]
+    shop.sam.publish("steps", steps=steps)
+    run = shop.sam.wait(shop.rita.start("steps"))
+    assert run["state"] == "SUCCEEDED", run["reason"]
+    children = shop.sam.call("GET", RUNS, query={"parent": run["id"]})["runs"]
+    assert {child["step"]: child["outputs"]["USER"] for child in children} == {
+        "default": ACCOUNT,
+        "other": "system:serviceaccount:shop:other",
+        "none": "",
+        "job": "",
+    }
