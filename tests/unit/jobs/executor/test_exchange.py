@@ -35,6 +35,12 @@ def test_values_are_taken_literally_and_the_last_one_counts() -> None:
     }
 
 
+def test_a_file_from_windows_has_the_same_values() -> None:
+    """Each value ended with a carriage return, so no condition on it held."""
+    assert parse_outputs(b"\xef\xbb\xbfA=1\r\nB<<E\r\nx\r\ny\r\nE\r\n") == {"A": "1", "B": "x\ny"}
+    assert parse_outputs(b"B<<E\nx\r\ny\r\nE\n") == {"B": "x\r\ny\r"}
+
+
 @pytest.mark.parametrize(
     ("content", "message"),
     [
@@ -43,6 +49,9 @@ def test_values_are_taken_literally_and_the_last_one_counts() -> None:
         (b"A=1\nB<<END\nhunter2\n", "begins in line 2"),
         (b"A=\xff", "not UTF-8"),
         (b"A=\0", "zero byte"),
+        ("A=1".encode("utf-16"), "is UTF-16"),
+        (b"A=1\rB=2\r", "end with CR"),
+        (b"A<<E\r\nhunter2\nE\n", "mixes LF and CRLF"),
         (b"A=" + b"x" * (32 << 10), "more than 32768 bytes"),
         (b"".join(b"A%d=\n" % number for number in range(101)), "more than 100 values"),
     ],

@@ -12,6 +12,7 @@ name counts. Errors name a line but never quote it, because it may contain a sec
 
 from __future__ import annotations
 
+import codecs
 import re
 from typing import TYPE_CHECKING, Final
 
@@ -48,10 +49,16 @@ def parse_outputs(content: bytes) -> dict[str, str]:
 
 
 def _decode_text(content: bytes) -> str:
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        raise Invalid("$DECUBE_OUTPUTS is UTF-16: write it as UTF-8")
     if b"\0" in content:
         raise Invalid("$DECUBE_OUTPUTS has a zero byte, which no variable can have")
+    if b"\n" not in content and content.endswith(b"\r") and content.count(b"\r") > 1:
+        raise Invalid("the lines of $DECUBE_OUTPUTS end with CR: use LF or CRLF")
+    if content.count(b"\n") == content.count(b"\r\n"):  # Otherwise a CR is part of a value.
+        content = content.replace(b"\r\n", b"\n")
     try:
-        return content.decode()
+        return content.decode("utf-8-sig")
     except UnicodeDecodeError as error:
         raise Invalid("$DECUBE_OUTPUTS is not UTF-8: pass a file instead") from error
 
@@ -62,7 +69,11 @@ def _read_block(lines: Iterable[tuple[int, str]], delimiter: str, first: int) ->
         if line == delimiter:
             return "\n".join(block)
         block.append(line)
-    raise Invalid(f"the value that begins in line {first} of $DECUBE_OUTPUTS has no closing line")
+    is_mixed = delimiter.rstrip("\r") in (line.rstrip("\r") for line in block)
+    raise Invalid(
+        f"the value that begins in line {first} of $DECUBE_OUTPUTS has no closing line"
+        + (" with the same line ending: the file mixes LF and CRLF" if is_mixed else "")
+    )
 
 
 def mask_values(values: Mapping[str, str], secrets: Iterable[str]) -> dict[str, str]:
