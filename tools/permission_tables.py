@@ -77,6 +77,9 @@ COMMANDS: Final[Mapping[str, tuple[str, ...]]] = {
     "jobs secrets list": ("list jobs/secrets.decube",),
     "jobs secrets remove": ("delete jobs/secrets.decube",),
     "jobs secrets rotate": ("update jobs/secrets.decube",),
+    "jobs shared-secrets set": ("update sharedsecrets.decube",),
+    "jobs shared-secrets list": ("list sharedsecrets.decube",),
+    "jobs shared-secrets remove": ("delete sharedsecrets.decube",),
     "jobs run": ("create runs.decube",),
     "jobs runs": ("list runs.decube",),
     "jobs status": ("get runs.decube",),
@@ -256,6 +259,7 @@ def parts(*, optional: bool = False) -> tuple[Part, ...]:
                 metrics=metrics,
                 guard=control,
                 keyring=_NOTHING,
+                kubernetes_secrets=_NOTHING,
                 is_leader=_NOTHING,
             )
         )

@@ -55,7 +55,7 @@ _OPEN_RESOURCES: Final = frozenset(
         *((GROUP, name) for name in ("signedtokens", "signedtokens/verify")),
         # In every mode these are only for the owner; see `jobs.api.local_access`.
         *((GROUP, name) for name in ("jobs", "jobs/secrets", "runs", "runs/log", "schedules")),
-        *((GROUP, name) for name in ("executors", "executors/work", "triggers")),
+        *((GROUP, name) for name in ("executors", "executors/work", "sharedsecrets", "triggers")),
         *((GROUP, name) for name in ("runs/approve", "runs/files", "runs/reject")),
     }
 )

@@ -12,6 +12,7 @@ import re
 from typing import Final
 
 from decube.kit.net.addresses import parse_address
+from decube.model.vault_paths import NAMESPACE_SEGMENT, vault_path_error
 
 NODE_ID_LENGTH_MAX: Final = 253
 """The maximum length of a host name, because servers are often named after their host."""
@@ -190,6 +191,33 @@ def read_mail_server(text: str) -> str:
     has_port = bare.rpartition(":")[2].isdecimal() and not bare.endswith("]")
     read_destination(bare if has_port else f"{bare}:25")
     return scheme[0].lower() + bare
+
+
+def read_base_url(text: str) -> str:
+    """Read the URL of a server: http:// or https://, a host and optionally a port."""
+    if not text:
+        return text
+    if not re.fullmatch(r"https?://[\w.:\[\]-]+/?", text, re.ASCII):
+        # The text is not shown, because it may contain a password.
+        raise ValueError("write a URL like https://host:8200, without a user or a path")
+    return text.removesuffix("/")
+
+
+def read_vault_path(text: str) -> str:
+    """Read a path of Vault."""
+    if reason := vault_path_error(text.strip("/")):
+        raise ValueError(f'"{text}" {reason}')
+    return text.strip("/")
+
+
+def read_vault_pattern(text: str) -> str:
+    """Read a path of Vault that differs for each namespace."""
+    # In `{namespace}-prod`, the namespace `a-prod` could own the path of the namespace `a`.
+    if NAMESPACE_SEGMENT not in text.split("/"):
+        raise ValueError(f'"{text}" needs {NAMESPACE_SEGMENT} as a whole segment between slashes')
+    if reason := vault_path_error(text.strip("/").replace(NAMESPACE_SEGMENT, "name")):
+        raise ValueError(f'"{text}" {reason}')
+    return text.strip("/")
 
 
 def read_origin(text: str) -> str:

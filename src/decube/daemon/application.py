@@ -364,7 +364,14 @@ async def _create_jobs_parts(node: NodeState, dependencies: _PartDependencies) -
     await asyncio.to_thread(importlib.import_module, "decube.jobs.part")
     from decube.jobs.part import JobsNeeds, jobs_parts  # noqa: PLC0415 - preloaded
 
+    async def kubernetes_secrets(namespace: str, name: str) -> dict[str, bytes]:
+        from decube.registry.storage.secret_data import read_secret_data  # noqa: PLC0415 - rare
+
+        store, encryption = dependencies.recovery.gate, dependencies.keyring.kubernetes
+        return await read_secret_data(store, encryption, namespace, name)
+
     needs = JobsNeeds(
+        kubernetes_secrets=kubernetes_secrets,
         store=dependencies.recovery.gate,
         unreadable=dependencies.unreadable,
         settings=node.settings,

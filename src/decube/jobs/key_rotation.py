@@ -1,8 +1,8 @@
 """Re-encrypts all secrets of jobs with the current key, so that older keys can be removed.
 
-It covers the secrets of jobs and triggers, the tokens of Octavius' executors, and the secret
-arguments of schedules and runs, including finished runs, which can be retried. It is safe to
-interrupt and to repeat.
+It covers the secrets of jobs and triggers, shared secrets, the tokens of Octavius' executors, and
+the secret arguments of schedules and runs, including finished runs, which can be retried. It is
+safe to interrupt and to repeat.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec.structs import replace
 
 from decube.jobs.compat.octavius.registrations import OCTAVIUS_EXECUTORS, OctaviusExecutor
+from decube.jobs.definitions.secret_sources.shared import SHARED_SECRETS, SharedSecretService
 from decube.jobs.definitions.secrets import JOB_SECRETS, JobSecrets, SecretService
 from decube.jobs.runs.storage import FINISHED_RUNS, RUNS
 from decube.jobs.schedules.types import SCHEDULES, Schedule
@@ -33,7 +34,13 @@ if TYPE_CHECKING:
 class KeyRotation:
     """Rewrites every stored object of jobs that holds a value encrypted with an older key."""
 
-    def __init__(self, store: Store, secrets: SecretService, unreadable: UnreadableRows) -> None:
+    def __init__(
+        self,
+        store: Store,
+        secrets: SecretService,
+        unreadable: UnreadableRows,
+    ) -> None:
+        self._shared = SharedSecretService(store, secrets.cipher, unreadable)
         self._store = store
         self._secrets = secrets
         self._unreadable = unreadable
@@ -45,6 +52,7 @@ class KeyRotation:
         # Finished runs come last, so a run that finishes in the meantime is not missed.
         return (
             await self._reencrypt_all(JOB_SECRETS, self._reencrypt_secrets)
+            + await self._reencrypt_all(SHARED_SECRETS, self._shared.reencrypt)
             + await self._reencrypt_all(OCTAVIUS_EXECUTORS, self._reencrypt_token)
             + await self._reencrypt_all(SCHEDULES, self._reencrypt_schedule)
             + await self._reencrypt_all(TRIGGERS, self._reencrypt_trigger)

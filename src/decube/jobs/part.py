@@ -19,6 +19,7 @@ from decube.jobs.api.rest.logs import LogRoutes
 from decube.jobs.api.rest.runs import RunRoutes
 from decube.jobs.api.rest.schedules import ScheduleRoutes
 from decube.jobs.api.rest.secrets import SecretRoutes
+from decube.jobs.api.rest.shared_secrets import SharedSecretRoutes
 from decube.jobs.api.rest.steps import StepRoutes
 from decube.jobs.api.rest.triggers import DeliveryRoutes, TriggerRoutes
 from decube.jobs.api.services import JobServices
@@ -27,6 +28,10 @@ from decube.jobs.artifacts.service import ArtifactService
 from decube.jobs.artifacts.storage import FileStorage
 from decube.jobs.compat.octavius.registrations import OctaviusRegistrations
 from decube.jobs.definitions.catalog import JobCatalog
+from decube.jobs.definitions.secret_sources.policy import SecretPolicy
+from decube.jobs.definitions.secret_sources.reader import SecretSources
+from decube.jobs.definitions.secret_sources.shared import SharedSecretService
+from decube.jobs.definitions.secret_sources.vault import VaultClient
 from decube.jobs.definitions.secrets import SecretCipher, SecretService
 from decube.jobs.definitions.service import DefinitionService
 from decube.jobs.identity.policy import AccountPolicy
@@ -75,6 +80,7 @@ if TYPE_CHECKING:
     from decube.access.guard import Guard
     from decube.archives.location.distributed import Peers
     from decube.config.settings import Settings
+    from decube.jobs.definitions.secret_sources.reader import KubernetesSecrets
     from decube.jobs.runs.types import Run
     from decube.keyring.service import Keyring
     from decube.model.problems import Problem
@@ -96,6 +102,7 @@ class JobsNeeds:
     guard: Guard
     keyring: Keyring
     is_leader: Callable[[], bool]
+    kubernetes_secrets: KubernetesSecrets
     peers: Peers | None = None
     run_tokens: RunTokenHooks = field(default_factory=RunTokenHooks)
 
@@ -110,6 +117,13 @@ def jobs_parts(needs: JobsNeeds) -> tuple[Part, ...]:
     return (jobs, ProctorPart(jobs.services, jobs.cors))
 
 
+def _open_secrets(needs: JobsNeeds) -> tuple[SecretService, SecretSources]:
+    cipher, vault = SecretCipher(needs.keyring), VaultClient(needs.settings.jobs.vault)
+    shared = SharedSecretService(needs.store, cipher, needs.unreadable)
+    sources = SecretSources(shared, needs.kubernetes_secrets, vault, SystemClock())
+    return SecretService(needs.store, cipher, needs.unreadable), sources
+
+
 class JobsPart(Part):
     """Serves the REST and gRPC APIs of jobs, and runs dispatch, schedules and notifications."""
 
@@ -118,8 +132,9 @@ class JobsPart(Part):
         clock, ids = SystemClock(), RandomIds()
         access = LocalAccess(needs.guard, settings, needs.data_directory)
         jobs = DefinitionService(store, unreadable)
-        secrets = SecretService(store, SecretCipher(needs.keyring), unreadable)
-        catalog = JobCatalog(jobs, secrets)
+        jobs.authorize_sources = SecretPolicy(needs.guard, settings.jobs.vault).authorize
+        secrets, sources = _open_secrets(needs)
+        catalog = JobCatalog(jobs, secrets, sources)
 
         storage = RunStorage(store, unreadable)
         runs = RunService(store, storage, catalog, clock)
@@ -155,7 +170,9 @@ class JobsPart(Part):
             access=access,
             authorization=authorization,
             jobs=jobs,
+            catalog=catalog,
             secrets=secrets,
+            shared_secrets=sources.shared,
             runs=runs,
             history=RunHistory(store, unreadable, rows_in_state=dispatcher.rows_in_state),
             dispatcher=dispatcher,
@@ -202,6 +219,7 @@ class JobsPart(Part):
                 services.jobs, services.schedules, services.triggers, services.dispatcher.unblock
             ),
             SecretRoutes(services),
+            SharedSecretRoutes(services.shared_secrets),
             LogRoutes(services.logs, streams, self.cors, services.authorization.authorize_log),
             FileRoutes(services.artifacts),
             RunRoutes(services, streams),

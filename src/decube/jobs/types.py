@@ -47,11 +47,42 @@ class Parameter(msgspec.Struct, frozen=True, omit_defaults=True):
     secret: bool = False
 
 
+class KubernetesKey(msgspec.Struct, frozen=True):
+    """A `key` of the Kubernetes Secret `name`, in the job's namespace."""
+
+    name: str
+    key: str
+
+
+class VaultKey(msgspec.Struct, frozen=True):
+    """A `key` of the secret at `path` in the server's Vault, as written for `vault kv get`."""
+
+    path: str
+    key: str
+
+
 class SecretName(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Declares a secret that the job needs. `decube jobs secrets set` sets its value."""
+    """Declares a secret that the job needs. With `as_file`, its variable has the path of a file.
+
+    The value is that of the `shared` secret with this name, or is read from `kubernetes` or
+    `vault`. Without such a source, `decube jobs secrets set` sets it.
+    """
 
     name: str
     description: str = ""
+    as_file: bool = False
+    shared: str = ""
+    kubernetes: KubernetesKey | None = None
+    vault: VaultKey | None = None
+
+    @property
+    def source(self) -> str:
+        """Where its value is, for messages; "" if the job has its own."""
+        if self.vault:
+            return f"the Vault path {self.vault.path}"
+        if self.kubernetes:
+            return f"the Kubernetes Secret {self.kubernetes.name}"
+        return self.shared and f"the shared secret {self.shared}"
 
 
 class EnvVars(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -59,6 +90,15 @@ class EnvVars(msgspec.Struct, frozen=True, omit_defaults=True):
 
     secrets: tuple[SecretName, ...] = ()
     args: tuple[Parameter, ...] = ()
+
+    @property
+    def secret_options(self) -> tuple[SecretName, ...]:
+        """The secrets of which a run needs more than the name: those with a source, and files."""
+        return tuple(
+            msgspec.structs.replace(secret, description="")
+            for secret in self.secrets
+            if secret.as_file or secret.source
+        )
 
 
 class Retries(msgspec.Struct, frozen=True, omit_defaults=True):

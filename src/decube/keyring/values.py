@@ -52,6 +52,9 @@ LOCATIONS: Final = (
     ),
     EncryptedFieldLocation(b"/decube/job-secrets/", ("spec", "values"), JOBS, "of job"),
     EncryptedFieldLocation(
+        b"/decube/shared-secrets/", ("spec", "value"), JOBS, "shared secret", is_essential=True
+    ),
+    EncryptedFieldLocation(
         b"/decube/octavius-executors/",
         ("spec", "token"),
         JOBS,

@@ -53,6 +53,7 @@ PREFIXES: Final = {
     "finished-runs": "guarded",
     "job-revisions": "guarded",
     "job-secrets": "commands",
+    "shared-secrets": "commands",
     "jobs": "commands",
     "jobs-paused": "guarded",
     "jobs-server-secret": "guarded",

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.jobs.real_server import RealJobServer
 from tests.support.nodes.containerd import IMAGE
+from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -41,3 +42,22 @@ def test_a_step_passes_a_value_and_a_file_to_the_next_container(
     assert [file["name"] for file in call("GET", f"{path}/files")["files"]] == ["build/app"]
     with server.client.download(f"{path}/files/build/app") as (_, chunks):
         assert b"".join(chunks) == b"echo built\n"
+
+
+def test_a_container_gets_a_secret_as_a_read_only_file(
+    node: NodeProcess, containerd: Containerd, tmp_path: Path
+) -> None:
+    node.ensure_started()
+    server, executor = RealJobServer(node), ExecutorProcess(tmp_path / "e", node.rest_address)
+    executor.start("--runtime", "container", "--containerd", str(containerd.socket))
+    server.client.call("PUT", "/api/v1/shared-secrets/key", body={"value": "hunter2\n"})
+    script = 'echo "$KEY"; stat -c %a "$KEY"; wc -c <"$KEY"; rm "$KEY" 2>/dev/null || cat "$KEY"'
+    variables = {"secrets": [{"name": "KEY", "shared": "key", "as_file": True}]}
+    try:
+        run = server.submit("sh", "-c", script, image_name=IMAGE, env_vars=variables)
+        assert server.wait(run, "SUCCEEDED", "FAILED").state == "SUCCEEDED", run.reason
+        wait_until(lambda: run.log.endswith(b"***"), "the log is complete")
+        assert run.log.split() == [b"/run/decube-secrets/KEY", b"400", b"8", b"***"]
+        wait_until(lambda: not [*executor.directory.rglob("KEY")], "the file is deleted")
+    finally:
+        executor.close()

@@ -58,7 +58,8 @@ _DECUBE_EDIT: Final = (
 )
 _DECUBE_ADMIN: Final = (
     _rule(WRITE, DECUBE, "clusters", "executors", "jobs", "replication", "snapshots"),
-    _rule((*READ, *WRITE), DECUBE, "jobs/secrets"),
+    _rule((*READ, *WRITE), DECUBE, "jobs/secrets", "sharedsecrets"),
+    _rule(("get",), DECUBE, "vaultsecrets"),
     _rule(("create",), DECUBE, "snapshots/restore"),
 )
 

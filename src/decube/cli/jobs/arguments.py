@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from decube.cli.terminal.errors import report
-from decube.cli.terminal.inputs import read_documents
+from decube.cli.terminal.inputs import InputFile
 from decube.kit.errors import Invalid
 
 _SEPARATOR: Final = re.compile(r",(?=[A-Za-z_][A-Za-z0-9_]*=)")
@@ -42,7 +42,9 @@ def read_argument_file(file: Path | None) -> dict[str, str]:
         return {}
     from decube.kit.documents.yaml_reader import TEXTS
 
-    name, documents = read_documents(file, TEXTS)
+    source = InputFile.read(file)
+    source.require_whole_values(is_strict=True)
+    name, documents = source.name, source.documents(TEXTS)
     if not documents:  # the template of a job without parameters
         return {}
     document = documents[0] if len(documents) == 1 else None

@@ -32,6 +32,7 @@ _COMMANDS: Final = {
         "update": "definitions:update",
         "delete": "definitions:delete",
         "secrets": "secrets",
+        "shared-secrets": "shared_secrets",
     },
     "Compatibility": {
         "execute": "execute:execute",

@@ -1,5 +1,6 @@
 """Completes the arguments of `decube jobs`: names, ids of runs, parameters and namespaces."""
 
+import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any, Final, Protocol
@@ -7,7 +8,7 @@ from urllib.parse import quote
 
 from decube.client.local_token import with_local_token
 from decube.client.rest import RestClient
-from decube.client.routes import JOBS, RUNS, SCHEDULES, TRIGGERS
+from decube.client.routes import JOBS, RUNS, SCHEDULES, SHARED_SECRETS, TRIGGERS
 from decube.kit.errors import Denied, Invalid
 from decube.model.names import ALL_NAMESPACES
 from decube.model.qualified_names import namespace_of, qualify, short_name
@@ -26,6 +27,7 @@ ARGUMENTS: Final = {
     "delete": "job...",
     **dict.fromkeys(("describe", "template", "secrets list"), "job"),
     **dict.fromkeys(("secrets set", "secrets remove"), "job secret"),
+    **dict.fromkeys(("shared-secrets set", "shared-secrets remove"), "shared"),
     **dict.fromkeys(("status", "logs", "files", "download", "steps"), "run"),
     "approve": "run decision...",
     "reject": "run approval",
@@ -91,6 +93,7 @@ class _Sources:
             "job": lambda: self._names(JOBS, "description"),
             "schedule": lambda: self._names(SCHEDULES, "job"),
             "trigger": lambda: self._names(TRIGGERS, "job"),
+            "shared": lambda: self._names(SHARED_SECRETS, "updated_at"),
             "run": self._runs,
             "parameter": lambda: self._parameters(self._variables("args")),
             "step": lambda: ((step["name"], step["state"]) for step in self._steps()),
@@ -103,7 +106,7 @@ class _Sources:
 
     def _list(self, route: str, namespace: str, limit: int = _ITEMS_MAX) -> list[dict[str, Any]]:
         query = {"limit": str(limit)} | ({"namespace": namespace} if namespace else {})
-        return list(self._client.call("GET", route, query=query)[route.rpartition("/")[2]])
+        return list(self._client.call("GET", route, query=query)[re.split("[/-]", route)[-1]])
 
     def _names(self, route: str, described_by: str) -> Candidates:
         typed = namespace_of(self._current)

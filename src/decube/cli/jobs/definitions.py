@@ -268,7 +268,7 @@ def _job_detail_fields(job: Object) -> Iterator[tuple[str, str]]:
     settings = {
         "image": job["image_name"],
         "command": shlex.join(job["command"]),
-        "secrets": [secret["name"] for secret in job["env_vars"].get("secrets") or ()],
+        "secrets": [*map(_describe_secret, job["env_vars"].get("secrets") or ())],
         **{name: value for name, value in job.items() if name not in _NOT_IN_DETAILS},
         "timeout_seconds": job["timeout_seconds"] or "no limit",
         "priority": str(job["priority"]),
@@ -279,6 +279,17 @@ def _job_detail_fields(job: Object) -> Iterator[tuple[str, str]]:
             yield from ((title, format_value(receiver)) for receiver in value)
         elif value:
             yield title, value if isinstance(value, str) else format_value(value)
+
+
+def _describe_secret(secret: Object) -> str:
+    notes = ["file"] if secret.get("as_file") else []
+    if shared := secret.get("shared"):
+        notes.append(f"shared secret {shared}")
+    if kubernetes := secret.get("kubernetes"):
+        notes.append(f"{kubernetes['key']} of Secret {kubernetes['name']}")
+    if vault := secret.get("vault"):
+        notes.append(f"{vault['key']} of Vault's {vault['path']}")
+    return f"{secret['name']} ({'; '.join(notes)})" if notes else str(secret["name"])
 
 
 def _step_row(step: Object) -> tuple[str, str, str, str]:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
 from cyclopts import Parameter
 
-from decube.cli.terminal.inputs import read_documents
+from decube.cli.terminal.inputs import InputFile
 from decube.kit.errors import AlreadyExists, Conflict, Invalid, NotFound
 from decube.model.names import quoted
 from decube.model.qualified_names import namespace_of, qualify, short_name
@@ -67,7 +67,9 @@ def read_jobs(file: Path) -> list[JobFromFile]:
     """Read the jobs of a file. Raises `Invalid`. The server checks their fields."""
     from decube.kit.documents.yaml_reader import SCALARS
 
-    return parse_jobs(*read_documents(file, SCALARS))
+    source = InputFile.read(file)
+    source.require_whole_values(is_strict=False)
+    return parse_jobs(source.name, source.documents(SCALARS))
 
 
 def is_job_document(document: object) -> bool:

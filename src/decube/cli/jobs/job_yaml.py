@@ -13,6 +13,7 @@ _STRING_FIELDS: Final = frozenset(
     {"name", "description", "image_name", "command", "labels", "requires", "resource_version"}
     | {"namespace", "authorized_groups", "author", "contributors", "organization"}
     | {"choices", "default", "pattern", "outputs", "results"}
+    | {"shared", "kubernetes", "vault"}
     | {"job", "needs", "arguments", "groups", "message", "machines_of", "undoes"}
     | {"step", "value", "file", "parameter", "equals", "not_equals"}
     | {"items", "items_of", "separator", "service_account"}

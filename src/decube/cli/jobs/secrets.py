@@ -3,7 +3,7 @@
 import codecs
 import sys
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 from urllib.parse import quote
 
 from cyclopts import App, Parameter
@@ -23,6 +23,17 @@ from decube.kit.errors import Invalid, NotFound, system_reason
 from decube.kit.text import decode
 
 _ROTATION_S_MAX: Final = 3600.0
+ValueFile = Annotated[
+    Path | None,
+    Parameter(
+        name=["--file", "-f"],
+        allow_leading_hyphen=True,
+        help="File with the value; UTF-16 is converted.",
+    ),
+]
+ExactValue = Annotated[
+    bool, Parameter(negative=(), help="Keep the line break of a single line, too.")
+]
 
 app = App(name="secrets", help="Set and list the secrets of jobs.", version_flags=[])
 
@@ -33,21 +44,12 @@ def set_secret(
     name: str,
     /,
     *,
-    file: Annotated[
-        Path | None,
-        Parameter(
-            name=["--file", "-f"],
-            allow_leading_hyphen=True,
-            help="File with the value; UTF-16 is converted.",
-        ),
-    ] = None,
-    exact: Annotated[
-        bool, Parameter(negative=(), help="Keep the line break of a single line, too.")
-    ] = False,
+    file: ValueFile = None,
+    exact: ExactValue = False,
     server: JobServer = JobServer(),
     output: Output = "table",
 ) -> None:
-    """Set a secret that a job declares. Runs get it as an environment variable.
+    """Set a secret that a job declares. Runs get it as a variable or a file.
 
     The value is asked for without showing it, or read from --file or standard
     input (also --file -). It is stored unchanged, except that a single line loses
@@ -61,7 +63,7 @@ def set_secret(
     """
     job = JOB.parse(job, server.namespace)
     client, path = job_client(server), _secret_url_path(job, name)
-    value = _read_secret_value(None if str(file) == "-" else file, name, is_exact=exact)
+    value = read_secret_value(file, name, is_exact=exact)
     client.call("PUT", path, body={"value": value})
     if output in ("json", "yaml"):
         print_object({"job": job, "name": name}, output)
@@ -84,11 +86,22 @@ def list_secrets(job: str, /, *, server: JobServer = JobServer(), output: Output
         for secret in listing["secrets"]:
             print_line(f"secret/{secret['name']}")
     else:
-        rows = [
-            (secret["name"], "yes" if secret["is_set"] else "no", secret["description"] or "-")
-            for secret in listing["secrets"]
-        ]
-        print_table(("NAME", "SET", "DESCRIPTION"), rows)
+        _print_secret_table(listing["secrets"])
+
+
+def _print_secret_table(secrets: list[dict[str, Any]]) -> None:
+    columns = {
+        "NAME": [secret["name"] for secret in secrets],
+        "SET": ["yes" if secret["is_set"] else "no" for secret in secrets],
+        "SOURCE": [secret.get("source", "-").removeprefix("the ") for secret in secrets],
+        "DESCRIPTION": [secret["description"] or "-" for secret in secrets],
+    }
+    if not any("source" in secret for secret in secrets):
+        del columns["SOURCE"]
+    print_table(tuple(columns), list(zip(*columns.values(), strict=True)))
+    for secret in secrets:
+        if problem := secret.get("problem"):
+            report(f"warning: {problem}")
 
 
 @app.command
@@ -115,7 +128,7 @@ def rotate(*, server: Server = Server(), output: Output = "table") -> None:
     """Encrypt everything again, with the first key in the server's key file.
 
     This includes the secret parameters of schedules and runs. It can be repeated.
-    docs/start/jobs.md describes how to replace the key.
+    `decube manual job-secrets#replace-the-key` describes how to replace the key.
 
     For example:
 
@@ -132,8 +145,9 @@ def _secret_url_path(job: str, name: str) -> str:
     return JOB.path(job, f"secrets/{quote(name, safe='')}")
 
 
-def _read_secret_value(file: Path | None, name: str, *, is_exact: bool) -> str:
+def read_secret_value(file: Path | None, name: str, *, is_exact: bool) -> str:
     """Read a secret from a prompt, stdin or a file. Errors never contain its value."""
+    file = None if str(file) == "-" else file
     if file is None and sys.stdin is not None and sys.stdin.isatty():
         return prompt_hidden(f"Value of {name}: ")
     try:
@@ -153,6 +167,11 @@ def secret_value_of(content: bytes, *, is_file: bool, is_exact: bool = False) ->
         hint = "encode a binary file with `base64`, and decode it in the job"
         raise Invalid("the value is not UTF-8 text", field="value", hint=hint) from None
     line = text.removeprefix("\ufeff").removesuffix("\n").removesuffix("\r")
+    if not is_exact and line.strip() not in ("", line) and "\n" not in line.strip():
+        report(
+            "warning: the value is stored with the spaces or empty lines around it",
+            "remove them and set it again, unless they belong to it",
+        )
     if is_exact or "\n" in line:
         return text
     if is_file and line and line != text and not is_utf_16:

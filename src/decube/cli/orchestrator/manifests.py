@@ -86,6 +86,7 @@ def read_definitions(files: Sequence[Path], *, recursive: bool) -> Definitions:
         found.objects.extend(objects_in_documents(documents, source.name, skipped=job_indexes))
         if job_indexes:
             # Jobs have other rules for scalars than kubectl: `default: 1.10` and `y` are strings.
+            source.require_whole_values(is_strict=False)
             unresolved = source.documents(SCALARS, repeated=[])
             found.jobs.extend(parse_jobs(source.name, [unresolved[at] for at in job_indexes]))
     if not found.objects and not found.jobs:

@@ -53,7 +53,10 @@ _DECODERS: Final[dict[bytes, msgspec.json.Decoder[Any]]] = {
     REVOCATIONS: msgspec.json.Decoder(int),
     **{kind.root.encode(): msgspec.json.Decoder(kind.type) for kind in _KINDS},
     **dict.fromkeys(
-        (_KUBERNETES, f"{ROOT}pods/".encode(), f"{ROOT}job-secrets/".encode()),
+        (
+            _KUBERNETES,
+            *(f"{ROOT}{kind}/".encode() for kind in ("pods", "job-secrets", "shared-secrets")),
+        ),
         msgspec.json.Decoder(dict[str, msgspec.Raw]),
     ),
 }

@@ -66,6 +66,22 @@ class InputFile(NamedTuple):
         except YamlError as error:
             raise Invalid(f"{self.name} is neither YAML nor JSON: {error}", field="file") from error
 
+    def require_whole_values(self, *, is_strict: bool) -> None:
+        """Raise `Invalid` if YAML takes a part of a value for syntax.
+
+        Unless `is_strict`, what is also common in YAML gets only a warning.
+        """
+        from decube.kit.documents.lost_text import find_lost_text
+
+        for lost in find_lost_text(self.text):
+            message = f"{self.name}:{lost.line}: the value {lost.problem} in YAML"
+            hint = "write it in single quotes, like '!text'" + (
+                "; a comment begins with '# '" if "#" in lost.problem else ""
+            )
+            if is_strict or not lost.may_be_meant:
+                raise Invalid(message, field="file", hint=hint)
+            report(f"warning: {message}", hint)
+
     def manifests(self) -> list[Any]:
         """Return the documents as kubectl reads them, with ambiguous scalars left to settle."""
         from decube.kit.documents.ambiguous_scalars import DEFERRED

@@ -61,6 +61,53 @@ class NotificationSettings(Section, frozen=True, kw_only=True):
     ] = "decube@localhost"
 
 
+class VaultSettings(Section, frozen=True, kw_only=True):
+    """The Vault or OpenBao from which jobs get secrets."""
+
+    address: Annotated[
+        str,
+        string_setting(
+            "URL of Vault, like `https://vault.example.com:8200`. Empty: jobs cannot use one.",
+            parsers.read_base_url,
+        ),
+    ] = ""
+    ca_file: Annotated[
+        str, path_setting("File with the CA of Vault's certificate. Empty: the system's CAs.")
+    ] = ""
+    namespace: Annotated[
+        str, string_setting("Namespace in Vault Enterprise or OpenBao.", parsers.read_name)
+    ] = ""
+    token_file: Annotated[
+        str,
+        path_setting("File with a token, such as the sink of Vault Agent. It is read at each use."),
+    ] = ""
+    role_id: Annotated[
+        str,
+        string_setting(
+            "Role ID with which the server logs in at `auth/approle`, instead of using a token.",
+            parsers.read_name,
+        ),
+    ] = ""
+    secret_id_file: Annotated[
+        str, path_setting("File with the secret ID of `jobs.vault.role_id`.")
+    ] = ""
+    namespace_paths: Annotated[
+        tuple[str, ...],
+        string_setting(
+            "Paths below which the jobs of a namespace may read. Each has the segment "
+            "`{namespace}`, like `secret/teams/{namespace}`.",
+            parsers.read_vault_pattern,
+        ),
+    ] = ()
+    global_paths: Annotated[
+        tuple[str, ...],
+        string_setting(
+            "Paths below which jobs without a namespace may read, like `secret/jobs`.",
+            parsers.read_vault_path,
+        ),
+    ] = ()
+
+
 class JobsSettings(Section, frozen=True, kw_only=True):
     """Jobs: published commands and images that users run."""
 
@@ -128,3 +175,4 @@ class JobsSettings(Section, frozen=True, kw_only=True):
         ),
     ] = parse_duration("7d")
     notifications: NotificationSettings = NotificationSettings()
+    vault: VaultSettings = VaultSettings()

@@ -11,6 +11,8 @@ if TYPE_CHECKING:
     from decube.jobs.api.authorization import JobAuthorization
     from decube.jobs.api.local_access import LocalAccess
     from decube.jobs.artifacts.service import ArtifactService
+    from decube.jobs.definitions.catalog import JobCatalog
+    from decube.jobs.definitions.secret_sources.shared import SharedSecretService
     from decube.jobs.definitions.secrets import SecretService
     from decube.jobs.definitions.service import DefinitionService
     from decube.jobs.logs.service import LogService
@@ -31,7 +33,9 @@ class JobServices:
     access: LocalAccess
     authorization: JobAuthorization
     jobs: DefinitionService
+    catalog: JobCatalog
     secrets: SecretService
+    shared_secrets: SharedSecretService
     runs: RunService
     history: RunHistory
     dispatcher: Dispatcher

@@ -8,6 +8,7 @@ from copy import copy
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from decube.jobs.definitions.arguments import RunArguments, arguments_weight, resolve_arguments
+from decube.jobs.definitions.secret_sources.reader import SecretReader
 from decube.jobs.definitions.step_jobs import read_step_jobs, validate_passed_arguments
 from decube.jobs.definitions.validation import may_run
 from decube.jobs.namespaces import beside
@@ -22,9 +23,10 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
 
     from decube.access.users import User
+    from decube.jobs.definitions.secret_sources.reader import SecretSources
     from decube.jobs.definitions.secrets import SecretService
     from decube.jobs.definitions.service import DefinitionService
-    from decube.jobs.types import Step, StepJob
+    from decube.jobs.types import SecretName, Step, StepJob
 
 _T = TypeVar("_T")
 
@@ -44,7 +46,11 @@ class UnsetSecret(NamedTuple):
 class JobCatalog:
     """Looks up jobs, admits requests to run them, and decrypts their secrets."""
 
-    def __init__(self, jobs: DefinitionService, secrets: SecretService) -> None:
+    def __init__(
+        self, jobs: DefinitionService, secrets: SecretService, sources: SecretSources | None = None
+    ) -> None:
+        self._sources = sources
+        self._reader: SecretReader | None = None
         self.get: Callable[[str], Awaitable[Job]] = jobs.get
         self._possible_workflows = jobs.possible_workflows
         self.seal = secrets.seal
@@ -61,6 +67,7 @@ class JobCatalog:
         catalog.get = _memoized(self.get, {job.metadata.name: job for job in assumed})
         catalog._secret_names = _memoized(self._secret_names, {})  # noqa: SLF001 - its own class
         catalog._secret_values = _memoized(self._secret_values, {})  # noqa: SLF001
+        catalog._reader = self._sources and SecretReader(self._sources)  # noqa: SLF001
         return catalog
 
     async def jobs_reaching(self, target: str, names: Iterable[str]) -> set[str]:
@@ -131,14 +138,32 @@ class JobCatalog:
         """Return the secrets without a value, for which a successful run of a job would wait."""
         unset: list[UnsetSecret] = []
         for owner, definition in (await self.reachable_jobs(job, is_certain=True)).items():
-            declared = [secret.name for secret in definition.spec.env_vars.secrets]
+            declared = [
+                secret.name for secret in definition.spec.env_vars.secrets if not secret.source
+            ]
             present = await self._secret_names(owner) if declared else ()
             unset += (UnsetSecret(owner, name) for name in declared if name not in present)
         return unset
 
     async def secret(self, job: str, name: str) -> str:
-        """Return the value of one secret of a job, "" if it is unset. Raises `KeyMissing`."""
+        """Return the value of one secret of a job, "" if it is unset. Raises `DecubeError`."""
+        with suppress(NotFound):
+            for secret in (await self.get(job)).spec.env_vars.secrets:
+                if secret.name == name and secret.source:
+                    return await self._find_in_source(job, secret)
         return (await self._secret_values(job)).get(name, "")
+
+    async def read_source(self, job: str, secret: SecretName) -> str:
+        """Return the value of a secret that has a source. Raises like `SecretReader.read`."""
+        if self._sources is None:
+            raise NotFound(f"this server cannot read {secret.source}")
+        return await (self._reader or SecretReader(self._sources)).read(job, secret)
+
+    async def _find_in_source(self, job: str, secret: SecretName) -> str:
+        try:
+            return await self.read_source(job, secret)
+        except NotFound:
+            return ""
 
     async def secrets(self, job: str, sealed: str) -> Mapping[str, str]:
         """Return a job's secrets and a run's secret arguments, decrypted. Raises `KeyMissing`."""

@@ -93,7 +93,7 @@ class SecretService:
         ids: Ids = _IDS,
     ) -> None:
         self._store = store
-        self._keys = keys
+        self._keys = self.cipher = keys
         self.refresh_keys = keys.refresh
         self._objects = Objects(store, JOB_SECRETS, unreadable, clock=clock, ids=ids)
 
@@ -140,11 +140,11 @@ class SecretService:
                 f"job {name} declares no secret {quoted(secret)} in env_vars.secrets: {choices}",
                 field="name",
             )
-        if "\0" in value or not value or len(value.encode()) > VALUE_BYTES_MAX:
+        if source := job.spec.env_vars.secrets[declared.index(secret)].source:
             raise Invalid(
-                f"the value must have 1 to {VALUE_BYTES_MAX} bytes, and no zero byte",
-                field="value",
+                f"secret {secret} of job {name} comes from {source}: set it there", field="name"
             )
+        validate_secret_value(value)
         await self._keys.ensure_stored()
         ciphertext = self._keys.encrypt(value.encode(), _JOB_PURPOSE, _secret_id(name, secret))
         metadata = ObjectMeta(name=Name(name), annotations={EXACT_ANNOTATION: "true"})
@@ -241,6 +241,14 @@ class SecretService:
             return await self._objects.get(_NO_NAMESPACE, job)
         except NotFound:
             return None
+
+
+def validate_secret_value(value: str) -> None:
+    """Raise `Invalid`, without the value, unless a variable can hold it."""
+    if "\0" in value or not value or len(value.encode()) > VALUE_BYTES_MAX:
+        raise Invalid(
+            f"the value must have 1 to {VALUE_BYTES_MAX} bytes, and no zero byte", field="value"
+        )
 
 
 def _with_values(secrets: JobSecrets, values: dict[str, str]) -> JobSecrets:

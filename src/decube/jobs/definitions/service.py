@@ -25,7 +25,7 @@ from decube.jobs.identity.policy import AccountPolicy
 from decube.jobs.namespaces import GLOBAL, namespace_of, namespace_of_object
 from decube.jobs.types import Job, JobSpec
 from decube.kit.clock import Clock, SystemClock
-from decube.kit.errors import AlreadyExists, Conflict, Corrupt, Invalid, NotFound
+from decube.kit.errors import AlreadyExists, Conflict, Corrupt, Denied, Invalid, NotFound
 from decube.kit.ids import Ids, RandomIds
 from decube.kit.offload import offload
 from decube.kit.tasks import cooperative_batches
@@ -38,7 +38,7 @@ from decube.store.pages import READS_PER_TRANSACTION, read_ranges
 from decube.store.types import Delete, KeyRange, RangeRequest
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterable
+    from collections.abc import AsyncIterator, Callable, Iterable
 
     from decube.access.users import User
     from decube.objects.codec import UnreadableRows
@@ -70,6 +70,7 @@ class DefinitionService:
     def __init__(
         self, store: Store, unreadable: UnreadableRows, *, clock: Clock = _CLOCK, ids: Ids = _IDS
     ) -> None:
+        self.authorize_sources: Callable[[Job, User], None] | None = None
         self._store = store
         self._objects = Objects(store, JOBS, unreadable, clock=clock, ids=ids)
         self._secrets = Objects(store, JOB_SECRETS, unreadable, clock=clock, ids=ids)
@@ -199,6 +200,10 @@ class DefinitionService:
         await offload(len(job.metadata.labels) + parameters_weight(spec), validate_job, job)
         await offload(steps_weight(spec), validate_steps, spec)
         validate_accounts(name, spec)
+        if any(secret.source for secret in spec.env_vars.secrets):
+            if author is None or self.authorize_sources is None:
+                raise Denied(f"job {name} has secrets from elsewhere: only a user can change it")
+            self.authorize_sources(job, author)
         jobs = await read_step_jobs(name, spec, self.get) if spec.steps else {}
         self.accounts.authorize_change(author, name, spec, jobs)
 

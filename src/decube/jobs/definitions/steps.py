@@ -155,6 +155,7 @@ def needs_newer_release(*specs: JobSpec) -> bool:
     return any(
         spec.workflow_timeout_seconds
         or names_account(spec)
+        or spec.env_vars.secret_options
         or any(step.for_each or (step.approval and step.approval.parameters) for step in spec.steps)
         for spec in specs
     )

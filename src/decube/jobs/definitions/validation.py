@@ -19,6 +19,7 @@ from decube.jobs.definitions.artifacts import (
     validate_file_parameter,
     validate_runtime,
 )
+from decube.jobs.definitions.secret_references import validate_source
 from decube.jobs.definitions.webhook_urls import parse_webhook_url
 from decube.jobs.namespaces import validate_qualified
 from decube.jobs.types import PRIORITY_MAX, Job, JobSpec, Notification, Parameter
@@ -205,6 +206,7 @@ def _validate_env_vars(spec: JobSpec) -> None:
         raise Invalid(f"env_vars has more than {VARIABLES_MAX} variables", field="env_vars")
     for secret in secrets:
         validate_variable_name(secret.name, "env_vars.secrets")
+        validate_source(secret)
     for parameter in parameters:
         # With `choices`, the publisher decides which values are possible.
         validate = validate_variable_name if parameter.choices else validate_parameter_name

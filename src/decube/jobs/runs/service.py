@@ -244,6 +244,7 @@ class RunService:
             arguments=dict(arguments.plain),
             secret_arguments=await catalog.seal(secret),
             secret_names=(*(declared.name for declared in job.spec.env_vars.secrets), *secret),
+            secret_options=job.spec.env_vars.secret_options,
             user=user.name,
             priority=priority,
             limits=concurrency_limits(job, request),
@@ -255,7 +256,7 @@ class RunService:
             trigger=request.trigger,
             retry_of=request.retry_of,
             inputs=inputs,
-            features=required_features(job.spec, inputs),
+            features=required_features(job.spec, inputs, job.spec.env_vars.secrets),
             log_groups=job.spec.log_groups,
         )
         if job.spec.steps:

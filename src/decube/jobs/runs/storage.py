@@ -66,7 +66,9 @@ def _namespace_of_run(run: Run) -> Namespace:
 
 
 def _needs_newer_release(run: Run) -> bool:
-    return run.spec.needs_newer_release or bool(run.spec.task.service_account)
+    return run.spec.needs_newer_release or bool(
+        run.spec.task.service_account or run.spec.secret_options
+    )
 
 
 RUNS: Final = Kind(

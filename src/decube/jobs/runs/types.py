@@ -11,6 +11,7 @@ from decube.jobs.types import (
     InputFile,
     Notification,
     ParameterType,
+    SecretName,
     Step,
     StepJob,
     StoredFile,
@@ -141,6 +142,7 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     the store had lost, and that was rebuilt from what its executor knew.
 
     `job`, `schedule` and `trigger` are qualified names, and the run is in the namespace of `job`.
+    `secret_options` declares those of `secret_names` that are files or have a source.
     With `log_groups`, only their members may read its log.
 
     In the store, `revision` takes the place of a long command and of the steps; see `revisions`.
@@ -162,6 +164,7 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     arguments: dict[str, str] = {}
     secret_arguments: str = ""
     secret_names: tuple[str, ...] = ()
+    secret_options: tuple[SecretName, ...] = ()
     user: str = ""
     priority: int = PRIORITY_DEFAULT
     limits: dict[str, int] = {}

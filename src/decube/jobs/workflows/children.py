@@ -51,6 +51,7 @@ def build_child(
         arguments=inputs.variables,
         secret_arguments=workflow.secret_arguments,
         secret_names=workflow.secret_names,
+        secret_options=workflow.secret_options,
         user=workflow.user,
         priority=workflow.priority,
         inputs=tuple(inputs.files),
@@ -72,7 +73,9 @@ def build_child(
             "file instead"
         )
     if not spec.is_workflow:
-        spec = replace(spec, features=required_features(spec.task, spec.inputs))
+        spec = replace(
+            spec, features=required_features(spec.task, spec.inputs, spec.secret_options)
+        )
     labels = workflow.step_jobs[step.job].labels if step.job else parent.metadata.labels
     return Run(replace(metadata, namespace=parent.metadata.namespace, labels=labels), spec)
 
@@ -139,6 +142,7 @@ def _as_run_of_job(spec: RunSpec, name: str, parent: Run) -> RunSpec:
         arguments=resolve_arguments(job, given).plain,
         secret_arguments=workflow.secret_arguments if secret else "",
         secret_names=(*(needed.name for needed in env_vars.secrets), *secret),
+        secret_options=env_vars.secret_options,
         inputs=tuple(file for file in spec.inputs if file.variable in ("", *declared)),
         notify=named.spec.notify,
         log_groups=named.spec.log_groups or workflow.log_groups,

@@ -39,7 +39,10 @@ if TYPE_CHECKING:
     from decube.jobs.runs.types import Run, RunSpec
     from decube.jobs.types import Step
 
-_APPROVED_FIELDS: Final = ("steps", "step_jobs", "task", "arguments", "secret_names", "inputs")
+_APPROVED_FIELDS: Final = (
+    *("steps", "step_jobs", "task", "arguments", "inputs"),
+    *("secret_names", "secret_options"),
+)
 
 
 def resume_from_failure(earlier: Run, run: Run, now: datetime, from_step: str = "") -> Run:

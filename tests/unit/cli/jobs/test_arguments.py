@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.cli.jobs.arguments import parse_argument_lists, parse_arguments, read_argument_file
+from decube.cli.jobs.job_files import read_jobs
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
@@ -42,6 +43,50 @@ def test_a_file_gives_the_same_values_as_the_command_line(tmp_path: Path) -> Non
     assert read_argument_file(file) == parse_arguments(words)
     file.write_text('{"scope": "", "count": 1.50}')
     assert read_argument_file(file) == {"scope": "", "count": "1.50"}
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        "!Xk29pq",
+        "!!Xk29pq",
+        "! Xk29pq",
+        "&Xk29pq",
+        "&a Xk29pq",
+        "*Xk29pq",
+        "#Xk29pq",
+        "a #Xk29pq",
+        ">",
+    ],
+)
+def test_a_value_that_yaml_would_shorten_is_rejected(tmp_path: Path, value: str) -> None:
+    """The job silently got an empty or shorter password, or the default."""
+    (file := tmp_path / "values.yaml").write_text(f"first: 1\ntext: {value}\n")
+    with pytest.raises(Invalid, match=r"values\.yaml:2: the value") as raised:
+        read_argument_file(file)
+    assert "Xk29pq" not in raised.value.message
+    file.write_text(f"text: '{value}'\n")
+    assert read_argument_file(file) == {"text": value}
+
+
+def test_texts_that_look_like_other_types_stay_texts(tmp_path: Path) -> None:
+    plain = dict(zip("abcdef", ("01", "no", "1e3", "2026-01-31", "a#b", "1_000"), strict=True))
+    lines = [f"{name}: {value}  # a comment\n" for name, value in plain.items()]
+    lines += ["g: &same 'end '\n", "h: *same\n", "i: !!str 5\n", "j: |\n  two \n  lines\n"]
+    (file := tmp_path / "values.yaml").write_text("".join(lines))
+    others = {"g": "end ", "h": "end ", "i": "5", "j": "two \nlines\n"}
+    assert read_argument_file(file) == plain | others
+
+
+def test_a_job_file_loses_no_text_either(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (file := tmp_path / "job.yaml").write_text("name: a\ncommand:\n- echo\n- !Xk29pq\n")
+    with pytest.raises(Invalid, match=r"job\.yaml:4: the value begins with !"):
+        read_jobs(file)
+    file.write_text("name: a\ncommand: [ls]\ndescription: fixes #12\n")
+    assert read_jobs(file)[0].job["description"] == "fixes"
+    assert "job.yaml:3: the value has a # after a space" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(("text", "value"), [("scope: ~", "~"), ('{"scope": null}', "null")])

@@ -23,6 +23,7 @@ from decube.jobs.types import (
     ForEach,
     Job,
     JobSpec,
+    KubernetesKey,
     Notification,
     Parameter,
     Retries,
@@ -30,6 +31,7 @@ from decube.jobs.types import (
     Step,
     StepCondition,
     StepInput,
+    VaultKey,
 )
 from decube.kit.errors import Invalid
 from decube.model import labels
@@ -79,8 +81,19 @@ class JobParameter(Parameter, frozen=True, omit_defaults=True, forbid_unknown_fi
     """A parameter of a job, passed to it as an environment variable."""
 
 
+class JobKubernetesKey(KubernetesKey, frozen=True, forbid_unknown_fields=True):
+    """A key of a Kubernetes Secret in the job's namespace."""
+
+
+class JobVaultKey(VaultKey, frozen=True, forbid_unknown_fields=True):
+    """A key of a secret in the server's Vault."""
+
+
 class JobSecretName(SecretName, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """A secret that the job needs."""
+
+    kubernetes: JobKubernetesKey | None = None
+    vault: JobVaultKey | None = None
 
 
 class JobRetries(Retries, frozen=True, omit_defaults=True, forbid_unknown_fields=True):

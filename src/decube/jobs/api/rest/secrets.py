@@ -9,6 +9,7 @@ import msgspec
 from decube.jobs.api.rest.authentication import JobNamespace
 from decube.jobs.api.rest.jobs import JobName
 from decube.jobs.namespaces import qualify
+from decube.kit.errors import DecubeError
 from decube.serving.rest.access import user_of
 from decube.serving.rest.asgi import Scope
 from decube.serving.rest.parameters import Path
@@ -31,12 +32,17 @@ class SecretValue(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return "SecretValue()"
 
 
-class SecretInfo(msgspec.Struct, frozen=True):
-    """A secret that the job declares, and whether it has a value."""
+class SecretInfo(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A secret that the job declares, and whether it has a value.
+
+    `source` says where that is, unless the job has its own. `problem` says why it is unreadable.
+    """
 
     name: str
     description: str
     is_set: bool
+    source: str = ""
+    problem: str = ""
 
 
 class SecretList(msgspec.Struct, frozen=True):
@@ -63,6 +69,7 @@ class SecretRoutes:
 
     def __init__(self, services: JobServices) -> None:
         self._jobs = services.jobs
+        self._catalog = services.catalog
         self._secrets = services.secrets
         self._unblock = services.dispatcher.unblock
         self._rotate_keys = services.rotate_keys
@@ -76,10 +83,18 @@ class SecretRoutes:
         """List the secrets of a job, without their values."""
         job = await self._jobs.get(qualify(namespace, name))
         present = await self._secrets.names(job.metadata.name)
-        secrets = [
-            SecretInfo(declared.name, declared.description, declared.name in present)
-            for declared in job.spec.env_vars.secrets
-        ]
+        catalog, secrets = self._catalog.cached(), []
+        for declared in job.spec.env_vars.secrets:
+            is_set, problem = declared.name in present, ""
+            try:
+                if declared.source:
+                    await catalog.read_source(job.metadata.name, declared)
+                    is_set = True
+            except DecubeError as error:
+                is_set, problem = False, error.message
+            secrets.append(
+                SecretInfo(declared.name, declared.description, is_set, declared.source, problem)
+            )
         return SecretList(secrets, len(secrets))
 
     @put(

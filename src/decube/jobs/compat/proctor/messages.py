@@ -86,8 +86,13 @@ class ProctorMetadata(msgspec.Struct, frozen=True):
             )
             for variable in self.env_vars.args
         )
+        declared = {secret.name: secret for secret in spec.env_vars.secrets}
         secrets = tuple(
-            SecretName(variable.name, variable.description) for variable in self.env_vars.secrets
+            replace(
+                declared.get(variable.name, SecretName(variable.name)),
+                description=variable.description,
+            )
+            for variable in self.env_vars.secrets
         )
         return replace(
             spec,

@@ -126,6 +126,7 @@ class RunAssigner:
             task=replace(task, log_bytes_max=task.log_bytes_max or self.log_bytes_max),
             environment=environment,
             secret_names=secret_names,
+            secret_files=tuple(secret.name for secret in run.spec.secret_options if secret.as_file),
             inputs=run.spec.inputs,
             result_bytes_max=self.result_bytes_max if task.results else 0,
             is_urgent=bool(run.spec.parent),
@@ -162,7 +163,10 @@ class RunAssigner:
     def _rebuild_assignment(self, run: Run, environment: dict[str, str]) -> Assignment:
         """Build an assignment again. Raises `NotFound` if a secret was removed."""
         job = run.spec.job
+        sources = {secret.name: secret.source for secret in run.spec.secret_options}
         for name in run.spec.secret_names:
+            if name not in environment and sources.get(name):
+                raise NotFound(f"secret {name} is gone from {sources[name]}: cancel the run")
             if name not in environment:
                 raise NotFound(
                     f"secret {name} of job {job} was removed: set it with "

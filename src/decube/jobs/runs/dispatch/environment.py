@@ -7,16 +7,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.jobs.definitions.secret_sources.vault import VaultUnavailable
 from decube.jobs.definitions.steps import EXECUTOR_VARIABLE, STEP_VARIABLE, WORKFLOW_VARIABLE
 from decube.jobs.namespaces import short_name
 from decube.jobs.protocol import TOKEN_VARIABLE
 from decube.kit.errors import NotFound, Unavailable
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
+    from collections.abc import Awaitable, Callable, Iterable, Mapping
 
     from decube.jobs.definitions.catalog import JobCatalog
     from decube.jobs.runs.types import Run
+    from decube.jobs.types import SecretName
 
     Environment = Callable[[Run], Awaitable[dict[str, str]]]
 
@@ -50,14 +52,17 @@ class EnvironmentBuilder:
         """Return a run's environment variables. Raises `DecubeError` if secrets are unreadable.
 
         For a pending run, also raises `Unavailable` while a secret is unset, and `NotFound` if it
-        can never be set, because the job was deleted or no longer declares it.
+        can never be set, because the job was deleted or no longer declares it, or its source fails.
         """
         spec = run.spec
         variables = dict(spec.arguments)
         if spec.secret_names:
             values = await self._catalog.secrets(spec.job, spec.secret_arguments)
             # Leave out the values of secrets that are no longer declared: nothing would mask them.
-            variables |= {name: values[name] for name in spec.secret_names if name in values}
+            sourced = {secret.name: secret for secret in spec.secret_options if secret.source}
+            own = (name for name in spec.secret_names if name in values and name not in sourced)
+            variables |= {name: values[name] for name in own}
+            variables |= await self._read_sources(run, sourced.values())
         if run.status.state == "PENDING":
             await self._require_secrets(run, variables)
         if spec.parent:
@@ -73,6 +78,19 @@ class EnvironmentBuilder:
             "USER_EMAIL": spec.user,
             "IMAGE_TAG": image_tag(spec.task.image_name),
         }
+
+    async def _read_sources(self, run: Run, secrets: Iterable[SecretName]) -> dict[str, str]:
+        """Read secrets from their sources. A run that may have started does without lost ones."""
+        values, is_pending = {}, run.status.state == "PENDING"
+        for secret in secrets:
+            try:
+                values[secret.name] = await self._catalog.read_source(run.spec.job, secret)
+            except (NotFound, VaultUnavailable) as error:
+                if is_pending:
+                    raise NotFound(error.message) from error
+                if isinstance(error, VaultUnavailable):
+                    raise
+        return values
 
     async def _require_secrets(self, run: Run, variables: Mapping[str, str]) -> None:
         job = run.spec.job

@@ -9,24 +9,33 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.jobs.namespaces import GRANT_PREFIX, namespace_of
-from decube.jobs.protocol import FILES_FEATURE, IDENTITY_FEATURE, OUTPUTS_FEATURE
+from decube.jobs.protocol import (
+    FILES_FEATURE,
+    IDENTITY_FEATURE,
+    OUTPUTS_FEATURE,
+    SECRET_FILES_FEATURE,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
     from decube.jobs.runs.dispatch.summary import RunSpecSummary
     from decube.jobs.runs.types import RunSpec
-    from decube.jobs.types import InputFile, Task
+    from decube.jobs.types import InputFile, SecretName, Task
 
 _NAME_KEY: Final = " name"
 _FEATURE_PREFIX: Final = " feature "
 
 
-def required_features(task: Task, inputs: Sequence[InputFile]) -> tuple[str, ...]:
+def required_features(
+    task: Task, inputs: Sequence[InputFile], secrets: Iterable[SecretName]
+) -> tuple[str, ...]:
     """Return the features that an executor needs to run a task with these files."""
     features: tuple[str, ...] = (OUTPUTS_FEATURE,) if task.outputs else ()
     if task.service_account:
         features += (IDENTITY_FEATURE,)
+    if any(secret.as_file for secret in secrets):
+        features += (SECRET_FILES_FEATURE,)
     return (*features, FILES_FEATURE) if task.results or inputs else features
 
 

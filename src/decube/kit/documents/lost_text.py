@@ -1,0 +1,74 @@
+"""Finds the values of a YAML file whose text is partly taken for syntax. Import it lazily.
+
+`!Xk29pq` is a tag, `&Xk29pq` an anchor and `#Xk29pq` a comment, so the value is silently empty.
+Messages never quote the text, which can be a password.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+import yaml
+
+from decube.kit.documents.yaml_parser import TAG, parse_yaml_events
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+_TYPES: Final = ("str", "int", "float", "bool", "null", "timestamp", "merge", "value")
+_KNOWN_TAGS: Final = frozenset({None, *(TAG + name for name in _TYPES)})
+_LINE_BREAK: Final = re.compile("\r\n|[\r\n\x85\u2028\u2029]")
+_ATTACHED_COMMENT: Final = re.compile(r"[ \t]+#[^\s#]")
+
+
+class LostText(NamedTuple):
+    """A value that is not read as it was typed. If it `may_be_meant`, it is also common YAML."""
+
+    line: int
+    problem: str
+    may_be_meant: bool = False
+
+
+def find_lost_text(text: str) -> list[LostText]:
+    """Return the problems of a text's values, by line. Syntax errors are left to its reader."""
+    found: list[LostText] = []
+    for is_lenient in (False, True):
+        found.clear()
+        try:
+            found.extend(_find_in_events(text, parse_yaml_events(text, is_lenient=is_lenient)))
+        except (yaml.YAMLError, ValueError):
+            continue
+        break
+    return sorted(found)
+
+
+def _find_in_events(text: str, events: Iterator[Any]) -> Iterator[LostText]:
+    lines = _LINE_BREAK.split(text.removeprefix("\ufeff") + "\n")
+    unused: dict[str, LostText] = {}
+    defined: set[str] = set()
+    for event in events:
+        if isinstance(event, yaml.AliasEvent):
+            unused.pop(event.anchor, None)
+            if event.anchor not in defined:
+                yield LostText(event.start_mark.line + 1, "begins with *, which is an alias")
+        elif isinstance(event, yaml.NodeEvent) and event.anchor is not None:
+            defined.add(event.anchor)
+            if isinstance(event, yaml.ScalarEvent):
+                line, has_value = event.start_mark.line + 1, bool(event.value or event.style)
+                unused[event.anchor] = LostText(
+                    line, "begins with &, which is an anchor", has_value
+                )
+        if isinstance(event, yaml.ScalarEvent):
+            yield from _find_in_scalar(event, lines)
+    yield from unused.values()
+
+
+def _find_in_scalar(event: Any, lines: list[str]) -> Iterator[LostText]:  # noqa: ANN401 - an event
+    line, end = event.start_mark.line + 1, event.end_mark
+    if event.tag not in _KNOWN_TAGS:
+        yield LostText(line, "begins with !, which is a tag")
+    elif event.style in ("|", ">") and not event.value:
+        yield LostText(line, f"begins with {event.style}, which opens a block", may_be_meant=True)
+    elif not event.style and end and _ATTACHED_COMMENT.match(lines[end.line], end.column):
+        yield LostText(line, "has a # after a space, which begins a comment", may_be_meant=True)
