@@ -5,6 +5,7 @@ Commands call routes, so their permissions are listed here. A test compares them
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, Final, cast
@@ -252,6 +253,8 @@ def parts(*, optional: bool = False) -> tuple[Part, ...]:
         )
         jobs = jobs_parts(
             JobsNeeds(
+                parse_quantity=int,
+                withdraw_grants=lambda _: asyncio.sleep(0),
                 store=_NOTHING,
                 unreadable=unreadable,
                 settings=Settings(jobs=JobsSettings(proctor_api=optional)),

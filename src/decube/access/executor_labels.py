@@ -12,10 +12,12 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import msgspec
+from msgspec.structs import replace
 
 from decube.access.authentication.bearer_tokens.types import TOKENS, Token, validate_granted_labels
-from decube.kit.errors import Conflict
+from decube.kit.errors import Conflict, NotFound
 from decube.model.labels import validate_labels
+from decube.model.namespace_grants import GRANT_PREFIX, served_namespaces
 from decube.objects.kind import ROOT
 from decube.store.pages import read_all
 from decube.store.types import Delete, DeleteResult, KeyRange, Put, Txn
@@ -23,6 +25,7 @@ from decube.store.types import Delete, DeleteResult, KeyRange, Put, Txn
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from decube.access.authentication.bearer_tokens.service import BearerTokens
     from decube.store.protocol import Store
 
 RESERVED_LABELS: Final = f"{ROOT}access/executor-labels/".encode()
@@ -53,6 +56,26 @@ async def read_reserved_labels(store: Store) -> dict[str, list[Token]]:
             for key, value in token.spec.executor_labels.items():
                 reserved.get(f"{key}={value}", []).append(token)
     return reserved
+
+
+async def withdraw_namespace(tokens: BearerTokens, store: Store, namespace: str) -> None:
+    """Take a deleted namespace from all executors, so that they do not serve its successor.
+
+    A token for no other namespace is revoked, because it would be one for global jobs otherwise.
+    """
+    grant = GRANT_PREFIX + namespace
+
+    def without_grant(token: Token) -> Token:
+        labels = {key: value for key, value in token.spec.executor_labels.items() if key != grant}
+        return replace(token, spec=replace(token.spec, executor_labels=labels))
+
+    for token in (await read_reserved_labels(store)).get(f"{grant}=true", ()):
+        if served_namespaces(token.spec.executor_labels) == [namespace]:
+            await tokens.revoke(token.metadata.name)
+        else:
+            with suppress(NotFound):
+                await tokens.objects.update("", token.metadata.name, without_grant)
+    await store.txn(Txn(success=(Delete(KeyRange(reservation_key(grant, "true"))),)))
 
 
 async def release_label(store: Store, key: str, value: str) -> bool:

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from decube.apiserver.identity.token_key import TokenSigningKey
     from decube.controllers.endpoints.kubernetes_service import ApiServerAddress
     from decube.kube.usage.reports import ResourceUsageCache
+    from decube.model.namespace_content import NamespaceContent
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -38,6 +39,7 @@ class ControllerConfig:
     node_grace_s: float = NODE_MONITOR_GRACE_S
     networks: ClusterNetworks = DEFAULT_NETWORKS
     reserved: Callable[[], ReservedAddressSet] = ReservedAddressSet
+    namespace_content: NamespaceContent | None = None
 
     @property
     def service_account_ca_bundle(self) -> str:

@@ -23,14 +23,16 @@ from decube.kube.api import ResourceQuota, ResourceQuotaStatus
 from decube.kube.errors import StatusError
 from decube.kube.kinds import RESOURCE_QUOTAS, ResourceKind
 from decube.kube.metadata import AnyObject, key_of, namespace_of
-from decube.kube.quantities import Quantity
+from decube.kube.quantities import Quantity, parse_quantity
 from decube.kube.resource_lists import (
     OBJECT_BYTES,
     OBJECT_COUNT,
     ResourceList,
     add_resources,
     format_resources,
+    size_in_kib,
 )
+from decube.model.namespace_content import JOB_BYTES, NamespaceContent
 from decube.registry.quotas.evaluator import (
     EVALUATED_KINDS,
     ObjectScopes,
@@ -111,7 +113,8 @@ class ResourceQuotaController(Controller[ResourceQuota]):
     )
     debounce_s_min = 0.05  # Each admitted pod changes the quota too.
 
-    def __init__(self, caches: WatchCacheManager) -> None:
+    def __init__(self, caches: WatchCacheManager, content: NamespaceContent | None = None) -> None:
+        self._content = content
         self._caches = caches
         self._next_pause_s: dict[str, float] = {}
 
@@ -193,6 +196,7 @@ class ResourceQuotaController(Controller[ResourceQuota]):
                 used = add_resources(used, total)
         if not spec.get("scopes") and not spec.get("scopeSelector"):
             used = add_resources(used, self._object_count_usage_in_namespace(namespace))
+            used |= self._usage_of_jobs(quota)
             if OBJECT_BYTES in hard or OBJECT_COUNT in hard:
                 counts = self._caches.owner_graph.count_objects_by_size_kib(namespace)
                 size_kib = sum(size * count for size, count in counts.items())
@@ -201,6 +205,16 @@ class ResourceQuotaController(Controller[ResourceQuota]):
         if limited := {name: used[name] for name in filter(is_quota_resource_evaluated, hard)}:
             status["used"] = format_resources(limited)
         return status
+
+    def _usage_of_jobs(self, quota: ResourceQuota) -> ResourceList:
+        """Return the usage of jobs. What a new leader has not measured yet stays as it was."""
+        reported = quota.get("status", {}).get("used", {})
+        usage = {JOB_BYTES: parse_quantity(reported.get(JOB_BYTES, "0"))}
+        measured = self._content.usage(namespace_of(quota)) if self._content else {}
+        for name, amount in measured.items():
+            text = f"{size_in_kib(amount)}Ki" if name == JOB_BYTES else str(amount)
+            usage[name] = parse_quantity(text)
+        return usage
 
     def _object_count_usage_in_namespace(self, namespace: str) -> ResourceList:
         """Return a namespace's usage of object count quotas, such as `count/secrets`."""

@@ -80,6 +80,7 @@ if TYPE_CHECKING:
     from decube.daemon.listeners import Listeners
     from decube.daemon.node_state import NodeState
     from decube.daemon.orchestrator import Orchestrator
+    from decube.jobs.part import JobsPart
     from decube.keyring.service import Keyring
     from decube.store.election.leadership import LeaderWork
     from decube.store.protocol import Store
@@ -149,11 +150,12 @@ async def open_application(
         access_part,
         LocalAccessPart(access, mode.owner),
     )
-    if settings.jobs.enabled:
-        parts += await _create_jobs_parts(node, dependencies)
+    jobs = await _create_jobs_parts(node, dependencies) if settings.jobs.enabled else None
+    parts += jobs or ()
     orchestrator = None
     if settings.orchestrator.enabled:
         orchestrator = await _create_orchestrator(node, dependencies, real_pods, access_part)
+        orchestrator.part.namespace_content = jobs[0].content if jobs else None
         parts += (orchestrator.part, orchestrator.connection_details)
         if settings.security.issue_certificates:
             await listeners.use_issued_certificate(orchestrator)
@@ -360,8 +362,11 @@ def _store_tasks(
     return tasks
 
 
-async def _create_jobs_parts(node: NodeState, dependencies: _PartDependencies) -> tuple[Part, ...]:
+async def _create_jobs_parts(
+    node: NodeState, dependencies: _PartDependencies
+) -> tuple[JobsPart, *tuple[Part, ...]]:
     await asyncio.to_thread(importlib.import_module, "decube.jobs.part")
+    from decube.daemon import job_teams  # noqa: PLC0415 - only with jobs
     from decube.jobs.part import JobsNeeds, jobs_parts  # noqa: PLC0415 - preloaded
 
     async def kubernetes_secrets(namespace: str, name: str) -> dict[str, bytes]:
@@ -382,6 +387,8 @@ async def _create_jobs_parts(node: NodeState, dependencies: _PartDependencies) -
         is_leader=lambda: node.leadership.is_leader,
         peers=_peer_directories(node),
         run_tokens=dependencies.guard.run_tokens,
+        parse_quantity=job_teams.parse_quantity,
+        withdraw_grants=job_teams.grant_withdrawal(dependencies.guard, dependencies.recovery.gate),
     )
     return jobs_parts(needs)
 

@@ -23,8 +23,6 @@ __all__ = ["beside", "namespace_of", "qualify", "short_name"]
 
 GLOBAL: Final = Namespace("")
 """The namespace of the objects that have none."""
-GRANT_PREFIX: Final = "namespace.decube.io/"
-"""With the label `namespace.decube.io/NAMESPACE=true`, an executor serves that namespace."""
 
 
 def validate_qualified(validate: Callable[[str], Name], name: str) -> Name:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.access.permissions import Permission
 from decube.access.run_tokens import RunTokenHooks
+from decube.jobs.admission import AdmittedObjects, NamespaceAdmission
 from decube.jobs.api.authorization import JobAuthorization
 from decube.jobs.api.local_access import LocalAccess
 from decube.jobs.api.rest.authentication import authenticated
@@ -46,6 +47,7 @@ from decube.jobs.metrics.transitions import TransitionMetrics
 from decube.jobs.notifications.failures import delete_expired_failures
 from decube.jobs.notifications.sender import LazyDelivery, NotificationSender
 from decube.jobs.problems import JobProblems
+from decube.jobs.quotas import JobQuotas
 from decube.jobs.runs.dispatch.dispatcher import Dispatcher
 from decube.jobs.runs.dispatch.environment import EnvironmentBuilder
 from decube.jobs.runs.dispatch.sessions import ExecutorSessions
@@ -57,6 +59,8 @@ from decube.jobs.schedules.launcher import ScheduleLauncher, ScheduleTimer
 from decube.jobs.schedules.runs import QueueSubmitter
 from decube.jobs.schedules.service import ScheduleService
 from decube.jobs.schedules.types import SCHEDULES
+from decube.jobs.teams.content import JobContent
+from decube.jobs.teams.usage import StorageMeter
 from decube.jobs.triggers.receiver import DeliveryReceiver
 from decube.jobs.triggers.retention import DeliveryRetention
 from decube.jobs.triggers.service import TriggerService
@@ -65,14 +69,13 @@ from decube.jobs.workflows.audit import audit_timeouts
 from decube.jobs.workflows.service import WorkflowService
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
-from decube.objects.objects import Objects
 from decube.serving.part import GrpcCall, Part, Task
 from decube.serving.problem_source import ProblemSource
 from decube.serving.rest.cors import Cors
 from decube.serving.rest.routing import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Awaitable, Callable, Mapping
     from pathlib import Path
 
     from prometheus_client import CollectorRegistry
@@ -82,9 +85,11 @@ if TYPE_CHECKING:
     from decube.config.settings import Settings
     from decube.jobs.definitions.secret_sources.reader import KubernetesSecrets
     from decube.jobs.runs.types import Run
+    from decube.jobs.triggers.types import Trigger
     from decube.keyring.service import Keyring
     from decube.model.problems import Problem
     from decube.objects.codec import UnreadableRows
+    from decube.objects.objects import Objects
     from decube.store.protocol import Store
 _LOST_EXECUTORS_INTERVAL_S: Final = 1.0
 _GARBAGE_COLLECTION_INTERVAL_S: Final = 60.0
@@ -105,9 +110,11 @@ class JobsNeeds:
     kubernetes_secrets: KubernetesSecrets
     peers: Peers | None = None
     run_tokens: RunTokenHooks = field(default_factory=RunTokenHooks)
+    parse_quantity: Callable[[str], int]
+    withdraw_grants: Callable[[str], Awaitable[None]]
 
 
-def jobs_parts(needs: JobsNeeds) -> tuple[Part, ...]:
+def jobs_parts(needs: JobsNeeds) -> tuple[JobsPart, *tuple[Part, ...]]:
     """Return the server parts of jobs: DeCube's own, and Proctor's API if it is enabled."""
     jobs = JobsPart(needs)
     if not needs.settings.jobs.proctor_api:
@@ -117,9 +124,11 @@ def jobs_parts(needs: JobsNeeds) -> tuple[Part, ...]:
     return (jobs, ProctorPart(jobs.services, jobs.cors))
 
 
-def _open_secrets(needs: JobsNeeds) -> tuple[SecretService, SecretSources]:
+def _open_secrets(
+    needs: JobsNeeds, admission: NamespaceAdmission
+) -> tuple[SecretService, SecretSources]:
     cipher, vault = SecretCipher(needs.keyring), VaultClient(needs.settings.jobs.vault)
-    shared = SharedSecretService(needs.store, cipher, needs.unreadable)
+    shared = SharedSecretService(needs.store, cipher, needs.unreadable, admission)
     sources = SecretSources(shared, needs.kubernetes_secrets, vault, SystemClock())
     return SecretService(needs.store, cipher, needs.unreadable), sources
 
@@ -131,9 +140,11 @@ class JobsPart(Part):
         store, unreadable, settings = needs.store, needs.unreadable, needs.settings
         clock, ids = SystemClock(), RandomIds()
         access = LocalAccess(needs.guard, settings, needs.data_directory)
-        jobs = DefinitionService(store, unreadable)
+        quotas = JobQuotas(store, clock, needs.parse_quantity)
+        admission = NamespaceAdmission(store, quotas, settings)
+        jobs = DefinitionService(store, unreadable, admission=admission)
         jobs.authorize_sources = SecretPolicy(needs.guard, settings.jobs.vault).authorize
-        secrets, sources = _open_secrets(needs)
+        secrets, sources = _open_secrets(needs, admission)
         catalog = JobCatalog(jobs, secrets, sources)
 
         storage = RunStorage(store, unreadable)
@@ -141,7 +152,9 @@ class JobsPart(Part):
         ttl_s = int(settings.jobs.executor_ttl.seconds)
         sessions = ExecutorSessions(store, unreadable, clock=clock, ids=ids, ttl_s=ttl_s)
         environments = EnvironmentBuilder(catalog)
-        dispatcher = Dispatcher(storage, sessions, environments.for_batch, clock, settings.node.id)
+        dispatcher = Dispatcher(
+            storage, sessions, environments.for_batch, clock, settings.node.id, quotas=quotas
+        )
         dispatcher.reconciler.limits_of = runs.limits_of
         dispatcher.labels.is_enforced = lambda: needs.guard.is_on
         authorization = JobAuthorization(needs.guard, storage, dispatcher.runs, catalog)
@@ -153,15 +166,16 @@ class JobsPart(Part):
         files = FileStorage(logs.storage.location, settings.jobs.file_max_bytes)
         artifacts = ArtifactService(files, storage, environments.build)
         runs.inputs_of, dispatcher.assigner.result_bytes_max = artifacts.inputs_of, files.bytes_max
+        artifacts.grants_namespace = dispatcher.labels.grants_namespace
         dispatcher.reconciler.restore_artifacts = artifacts.restore
-        file_history_s = min(settings.jobs.file_history.seconds, settings.jobs.history.seconds)
-        self._file_retention = FileRetention(files.own_location, store, file_history_s, clock)
 
-        stored_schedules = Objects(store, SCHEDULES, unreadable, clock=clock, ids=ids)
+        stored_schedules = AdmittedObjects(store, SCHEDULES, unreadable, clock=clock, ids=ids)
         submitter = QueueSubmitter(runs, catalog, dispatcher)
         launcher = ScheduleLauncher(stored_schedules, submitter)
         delivery = LazyDelivery(settings.jobs.notifications, catalog.secret)
-        stored_triggers = Objects(store, TRIGGERS, unreadable, clock=clock, ids=ids)
+        stored_triggers = AdmittedObjects(store, TRIGGERS, unreadable, clock=clock, ids=ids)
+        stored_schedules.admission = stored_triggers.admission = admission
+        runs.admission = artifacts.admission = admission
         triggers = TriggerService(
             store, stored_triggers, catalog, access.authorize_runs, clock=clock, ids=ids
         )
@@ -187,25 +201,41 @@ class JobsPart(Part):
             unreadable=unreadable,
             rotate_keys=KeyRotation(store, secrets, unreadable).run,
         )
-        self.cors = Cors(settings.api.rest.cors_origins, settings.api.rest.cors_headers)
-        self._needs = needs
-        self._clock = clock
-        self._storage = storage
-        self._pause = sessions.pause
-        self._registrations = OctaviusRegistrations(store, secrets, unreadable)
+        self._needs, self._clock, self._storage = needs, clock, storage
         self._timer = ScheduleTimer(store, unreadable, launcher, is_leader=self._is_leader)
         self._sender = NotificationSender(store, runs.get, delivery, is_leader=self._is_leader)
+        self._create_dependents(stored_triggers, files)
+        self._connect_identities(environments)
+
+    def _create_dependents(self, stored_triggers: Objects[Trigger], files: FileStorage) -> None:
+        """Create what builds on the services."""
+        needs, services, clock, storage = self._needs, self.services, self._clock, self._storage
+        store, unreadable, settings = needs.store, needs.unreadable, needs.settings
+        triggers, runs = services.triggers, services.runs
+        quotas = services.dispatcher.queue.limits.quotas
+        file_history_s = min(settings.jobs.file_history.seconds, settings.jobs.history.seconds)
+        self._file_retention = FileRetention(files.own_location, store, file_history_s, clock)
+        self._meter = StorageMeter(storage, services.logs.storage, quotas, clock, file_history_s)
+        self.content = JobContent(services, storage, self._meter, clock, needs.withdraw_grants)
+        self.cors = Cors(settings.api.rest.cors_origins, settings.api.rest.cors_headers)
+        self._pause = services.dispatcher.sessions.pause
+        self._registrations = OctaviusRegistrations(store, services.secrets, unreadable)
         self._receiver = DeliveryReceiver(store, stored_triggers, triggers, runs, clock)
         self._deliveries = DeliveryRetention(store, stored_triggers, self._is_leader, clock)
         self._metrics = AutomationMetrics(store, unreadable, self._receiver, self._sender)
         self._register_metrics(needs.metrics)
-        self._connect_identities(environments)
 
     def _connect_identities(self, environments: EnvironmentBuilder) -> None:
         """Let jobs name ServiceAccounts, and let all APIs accept the tokens of their runs."""
         needs, jobs, runs = self._needs, self.services.jobs, self.services.runs
         policy = jobs.accounts = AccountPolicy(needs.guard, needs.run_tokens)
-        tokens = RunTokens(policy, needs.keyring.identity, runs.get, jobs.get, self._clock)
+        tokens = RunTokens(
+            policy,
+            lambda: needs.keyring.identity(),  # noqa: PLW0108 - the manual's tables have no keyring
+            runs.get,
+            jobs.get,
+            self._clock,
+        )
         runs.require_accounts, environments.issue_token = policy.require_accounts, tokens.issue
         self.services.dispatcher.assigner.cluster_of = tokens.cluster_of
         needs.run_tokens.authenticate = tokens.authenticate
@@ -259,6 +289,7 @@ class JobsPart(Part):
             Task("workflows", partial(when_known, self.services.workflows.engine.run)),
             Task("schedules", partial(when_known, self._timer.run)),
             Task("notifications", partial(when_known, self._sender.run)),
+            Task("job-quotas", partial(self._meter.run, self._is_leader)),
             Task("trigger-deliveries", self._deliveries.run),
         )
 
@@ -288,8 +319,8 @@ class JobsPart(Part):
         )
 
     def health_problem(self) -> str:
-        """Report logs that cannot be saved."""
-        return self.services.logs.writer.problem()
+        """Report logs that cannot be saved, and quotas that cannot be measured."""
+        return self.services.logs.writer.problem() or self._meter.problem
 
     async def close(self) -> None:
         """Flush the buffered logs of runs."""

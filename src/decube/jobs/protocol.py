@@ -43,6 +43,8 @@ SECRET_FILES_FEATURE: Final = "secret-files"  # noqa: S105 - a name
 IDENTITY_FEATURE: Final = "service_account"
 """The feature of executors that give a run the kubeconfig of its ServiceAccount."""
 TOKEN_VARIABLE: Final = "DECUBE_TOKEN"  # noqa: S105 - a name, not a secret
+ISOLATION_FEATURE: Final = "isolation"
+"""That of executors on which a job cannot read the secrets and files of another namespace."""
 
 SESSION_OVER: Final = "session_over"
 """The `reason` of the 409 response to a request in an expired session."""
@@ -115,6 +117,7 @@ class Assignment(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     The job gets the value of each variable in `secret_files` as a private file, and its path in
     the variable. A run with such files must require `SECRET_FILES_FEATURE`.
+    `namespace_uid` tells the job's Namespace from earlier ones of that name.
     """
 
     run: str
@@ -128,6 +131,7 @@ class Assignment(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     result_bytes_max: int = 0
     is_urgent: bool = False
     cluster: RunCluster | None = None
+    namespace_uid: str = ""
 
 
 class Artifacts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -56,6 +56,7 @@ if TYPE_CHECKING:
     from decube.apiserver.handlers.machine_join import MachineRegistrar
     from decube.controllers.runtime.controller import AnyController
     from decube.kit.crypto.encryption import Encryption
+    from decube.model.namespace_content import NamespaceContent
     from decube.orchestrator.node_registry.configuration import NodeHeartbeatConfig
     from decube.registry.quotas.enforcer import QuotaEnforcer
     from decube.serving.node_info import NodeInfoSource
@@ -90,6 +91,7 @@ class KubernetesControlPlanePart(Part):
         A node without a heartbeat for `node_grace_s` is marked as not ready. While etcd is not in
         this process (`is_store_remote`), the watch caches also serve GETs of single objects.
         """
+        self.namespace_content: NamespaceContent | None = None
         self._node_grace_s = node_grace_s
         self._pod_tunnel = pod_tunnel
         self._networks = networks
@@ -302,6 +304,7 @@ class KubernetesControlPlanePart(Part):
             terminal_pods_max=self._options.terminal_pods_max,
             node_grace_s=self._node_grace_s,
             networks=self._networks,
+            namespace_content=self.namespace_content,
             reserved=self._reserved.current if self._reserved else ReservedAddressSet,
         )
         controllers = new_api_server_controllers(self._watch_caches, config)

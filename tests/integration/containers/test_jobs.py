@@ -180,3 +180,20 @@ def test_containers_continue_while_containerd_is_restarted(
         containerd.control("tasks", "exec", "--exec-id", "x", container, "touch", "/on")
     server.wait(run)
     assert (run.exit_code, run.log) == (3, b"one\ntwo\n")
+
+
+def test_a_container_has_nothing_of_another_team(
+    server: JobServer, executor: ExecutorProcess, containerd: Containerd
+) -> None:
+    script = f"echo $KEY > /tmp/copy; echo $KEY > /dev/shm/copy; {READY}"
+    secret = {"KEY": "only-for-the-bank"}
+    holder = server.submit("sh", "-c", script, image_name=IMAGE, environment=secret, job="bank/a")
+    wait_until(lambda: holder.log.endswith(b"ready\n"), "the job runs")
+    script = (
+        f"ls -d /tmp/copy /dev/shm/copy {executor.directory} {containerd.socket} 2>/dev/null; "
+        "cat /proc/[0-9]*/environ | grep -c only-for; grep CapBnd /proc/self/status"
+    )
+    run = server.wait(server.submit("sh", "-c", script, image_name=IMAGE, job="shop/a"))
+    matches, _, capabilities = run.log.split()
+    net_raw = 1 << 13
+    assert (matches, int(capabilities, 16) & net_raw) == (b"0", 0)

@@ -24,8 +24,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
+pytestmark = pytest.mark.requires("root")  # for an executor of a team and of global jobs
+
 SHOP, BANK = {"namespace": "shop"}, {"namespace": "bank"}
-GRANT = "namespace.decube.io/shop"
 UNKNOWN_RUN = "1851234567890123456"
 
 
@@ -35,7 +36,7 @@ def teams(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Teams]:
     with NodeProcess(directory) as node:
         node.ensure_started()
         teams, executor = Teams(node), ExecutorProcess(directory / "executor", node.rest_address)
-        token = teams.executor_token(executor.name, "--label", f"{GRANT}=true")
+        token = teams.executor_token(executor.name, "--namespace", "shop", "--global-jobs")
         executor.start("--token", token)
         try:
             yield teams

@@ -53,6 +53,7 @@ class FakeRun:
     environment: dict[str, str]
     secret_names: tuple[str, ...]
     secret_files: tuple[str, ...] = ()
+    job: str = "job"
     state: str = "PENDING"
     attempt: int = 0
     executor: str = ""
@@ -117,6 +118,7 @@ class JobServer:
         environment: dict[str, str] | None = None,
         secret_names: tuple[str, ...] = (),
         secret_files: tuple[str, ...] = (),
+        job: str = "job",
         **fields: Any,  # noqa: ANN401 - of a task
     ) -> FakeRun:
         """Queue a run."""
@@ -125,6 +127,7 @@ class JobServer:
             task = Task(command=command, **fields)
             run = FakeRun(run_id, task, environment or {}, secret_names, secret_files)
             self.runs[run_id] = run
+            run.job = job
             self._changed.notify_all()
         return run
 
@@ -239,7 +242,7 @@ class JobServer:
                 Assignment(
                     run=run.id,
                     attempt=run.attempt,
-                    job="job",
+                    job=run.job,
                     task=run.task,
                     environment=run.environment,
                     secret_names=run.secret_names,

@@ -115,10 +115,10 @@ class Shop:
         return Member(self.node.rest_address, token)
 
     def executor_options(self, executor: ExecutorProcess) -> tuple[str, ...]:
-        """Return the options with which an executor serves `shop`."""
-        grant = ("--executor", executor.name, "--label", "namespace.decube.io/shop=true")
+        """Return the options with which an executor serves `shop`, whose jobs can use /tmp."""
+        grant = ("--executor", executor.name, "--namespace", "shop")
         created = self.ada.cli("access", "tokens", "create", *grant, "-o", "json")
-        return "--token", json.loads(created.stdout)["token"]
+        return "--isolation", "none", "--token", json.loads(created.stdout)["token"]
 
 
 def tools_on_path() -> dict[str, str]:

@@ -9,7 +9,8 @@ from typing import Annotated, Any, Final, NamedTuple
 from cyclopts import App, Parameter
 
 from decube.cli.access.control import ADMINISTRATORS, print_token
-from decube.cli.arguments import parse_key_value_pairs, parse_ttl_seconds
+from decube.cli.arguments import parse_ttl_seconds
+from decube.cli.executor.grants import ExecutorGrants
 from decube.cli.options import Output, Server
 from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.resources import Object, RestResource, read_all_pages
@@ -59,10 +60,7 @@ def create(
         tuple[str, ...], Parameter(negative=(), help="A group of the user; can be repeated.")
     ] = (),
     executor: Annotated[str, Parameter(help="Instead of a user: the name of an executor.")] = "",
-    label: Annotated[
-        tuple[str, ...],
-        Parameter(negative=(), help="KEY=VALUE that the executor is granted; can be repeated."),
-    ] = (),
+    grants: ExecutorGrants = ExecutorGrants(),
     service: Annotated[str, Parameter(help="Instead of a user: the name of a service.")] = "",
     expires: Annotated[
         str, Parameter(help="The time until it expires, like 90d; by default, or with 0, never.")
@@ -95,6 +93,7 @@ def create(
         decube access tokens create ada --expires 90d --note laptop
         decube access tokens create --executor build-1
         decube access tokens create --executor prod-1 --label env=production
+        decube access tokens create --executor shared-1 --namespace shop --namespace bank
         decube access tokens create --signed --expires 10m
         decube access tokens create --service web --signed
     """
@@ -105,10 +104,11 @@ def create(
     body: dict[str, Any] = {"groups": list(group)}
     if given:
         body["kind"], body["name"] = given[0]
-    if label:  # older servers reject the field
+    if labels := grants.labels():  # older servers reject the field
         if signed or not executor:
-            raise Invalid("--label needs --executor, and no --signed", field="label")
-        body["labels"] = parse_key_value_pairs("label", label)
+            option = "--label" if grants.label else "a grant of namespaces"
+            raise Invalid(f"{option} needs --executor, and no --signed", field="label")
+        body["labels"] = labels
     if expires:
         body["expires_in_seconds"] = parse_ttl_seconds(expires)
     if signed:

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from cyclopts import App, Parameter
 
-from decube.cli.arguments import parse_key_value_pairs, parse_ttl_seconds
+from decube.cli.arguments import parse_ttl_seconds
+from decube.cli.executor.grants import ExecutorGrants
 from decube.cli.options import Output, Server
 from decube.cli.orchestrator.connection import (
     client_config_of,
@@ -43,10 +44,7 @@ def create(
         Parameter(name="--as", help="What the machine may become. Default: node."),
     ] = None,
     name: Annotated[str, Parameter(help="The only name that the new machine may have.")] = "",
-    label: Annotated[
-        tuple[str, ...],
-        Parameter(negative=(), help="KEY=VALUE that its executor is granted; can be repeated."),
-    ] = (),
+    grants: ExecutorGrants = ExecutorGrants(),
     ttl: Annotated[str, Parameter(help="How long the token is valid.")] = "1h",
     server: Annotated[
         str, Parameter(help="HOST:PORT by which the machine reaches the Kubernetes API.")
@@ -69,12 +67,14 @@ def create(
         decube nodes token create --as server
         decube nodes token create --name worker-1 --ttl 10m
         decube nodes token create --as executor --label env=production
+        decube nodes token create --as executor --namespace shop
     """
     from decube.client.kubernetes.client import KubernetesClient
 
-    ttl_s, labels = parse_ttl_seconds(ttl), parse_key_value_pairs("label", label)
+    ttl_s, labels = parse_ttl_seconds(ttl), grants.labels()
     if labels and role in (None, "node"):
-        raise Invalid("--label is for executors: add --as executor or --as server", field="label")
+        option = "--label" if grants.label else "a grant of namespaces"
+        raise Invalid(f"{option} is for executors: add --as executor or --as server", field="label")
     files = kubeconfig or select_kubeconfigs(connection)
     client_config = client_config_of(connection, files)
 

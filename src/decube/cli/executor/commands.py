@@ -104,6 +104,10 @@ def start_executor(
     user: Annotated[
         str, Parameter(help="The user of the jobs. Root must give one."), ALLOW_EMPTY
     ] = "",
+    isolation: Annotated[
+        Literal["namespace", "none"] | None,
+        Parameter(help="With none, the jobs of a team run as --user, and it serves no other."),
+    ] = None,
     data_dir: DataDir = None,
     grace: Annotated[
         Timeout | None,
@@ -138,6 +142,7 @@ def start_executor(
         "network": network,
         "count": count,
         "user": user,
+        "isolation": isolation,
         "data_dir": data_dir,
         "grace_s": None if grace is None else grace.seconds,
         "config": config,

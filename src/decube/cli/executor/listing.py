@@ -18,6 +18,7 @@ def _executor_table_row(executor: Object) -> tuple[str, ...]:
         labels or "-",
         executor["version"] or "-",
         executor["connected_at"],
+        ",".join(executor.get("namespaces", ["GLOBAL"])) or "-",
     )
 
 
@@ -26,13 +27,15 @@ EXECUTOR: Final = RestResource(
     route=EXECUTORS,
     identity="name",
     form="NAME",
-    columns=Columns(("NAME", "RUNNING", "LABELS", "VERSION", "CONNECTED"), required=2),
+    columns=Columns(
+        ("NAME", "RUNNING", "LABELS", "VERSION", "CONNECTED", "NAMESPACES"), required=2
+    ),
     row=_executor_table_row,
 )
 
 
 def list_executors(*, server: Server = Server(), output: Output = "table") -> None:
-    """List the connected executors, with their running jobs and the most that they run.
+    """List the connected executors, with their running jobs, capacity and namespaces.
 
     For example:
 

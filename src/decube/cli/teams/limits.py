@@ -23,6 +23,8 @@ _LIMITS: Final = {
     "load_balancers": ("services.loadbalancers", "0", "0"),
     "objects": ("decube.io/objects", "10000", "10"),
     "object_bytes": ("decube.io/object-bytes", "64Mi", "64Ki"),
+    "active_runs": ("decube.io/active-runs", "5", "0"),
+    "job_bytes": ("decube.io/job-bytes", "10Gi", "0"),
 }
 _VALUE_MAX: Final = 2**63 - 1
 
@@ -51,6 +53,8 @@ class Limits:
     ] = None
     objects: Annotated[int | None, _option("objects", "Stored objects of all kinds")] = None
     object_bytes: Annotated[str, _option("object_bytes", "Their size in the store")] = ""
+    active_runs: Annotated[int | None, _option("active_runs", "Runs on executors at once")] = None
+    job_bytes: Annotated[str, _option("job_bytes", "The size of its jobs, runs, logs, files")] = ""
 
     def by_resource(self) -> dict[str, str]:
         """Return these limits as the `hard` of a quota. Raises `Invalid`."""

@@ -43,16 +43,21 @@ class RemainingNamespaceContent:
         """The APIServices whose servers cannot be asked."""
         self.failures: list[str] = []
         """The errors of deletions and of extension servers."""
-        self._resources: Counter[str] = Counter()
+        self.resources: Counter[str] = Counter()
         self._finalizers: Counter[str] = Counter()
 
     def __bool__(self) -> bool:
-        return bool(self._resources or self.undiscovered or self.failures)
+        return bool(self.resources or self.undiscovered or self.failures)
 
     def add(self, kind: ResourceKind, finalizers: Iterable[str]) -> None:
         """Count an object that remains in the terminating namespace, and its finalizers."""
-        self._resources[f"{kind.resource}.{kind.group}"] += 1
+        self.resources[f"{kind.resource}.{kind.group}"] += 1
         self._finalizers.update(finalizers)
+
+    def merge(self, other: RemainingNamespaceContent) -> None:
+        """Add the resources and failures of another part of the content."""
+        self.resources += other.resources
+        self.failures += other.failures
 
     def blocking_conditions(self) -> dict[str, tuple[str, str]]:
         """Return the reason and message of each condition that blocks the namespace's deletion."""
@@ -69,8 +74,8 @@ class RemainingNamespaceContent:
                 f"Failed to delete all resource types, {len(self.failures)} remaining: "
                 + ", ".join(sorted(self.failures)),
             )
-        if self._resources:
-            summary = _format_remaining_resource_counts(self._resources, "has")
+        if self.resources:
+            summary = _format_remaining_resource_counts(self.resources, "has")
             message = f"Some resources are remaining: {summary}"
             blockers["NamespaceContentRemaining"] = ("SomeResourcesRemain", message)
         if self._finalizers:

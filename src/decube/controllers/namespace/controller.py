@@ -21,6 +21,7 @@ from decube.controllers.namespace.conditions import (
 )
 from decube.controllers.runtime.controller import ControllerContext, ObjectController
 from decube.controllers.runtime.plan import ReconcilePlan, Step, plan_status_update, plan_update
+from decube.kit.errors import DecubeError
 from decube.kube.api import Namespace
 from decube.kube.kinds import API_SERVICES, JOBS, NAMESPACES
 from decube.kube.metadata import is_terminating, name_of, uid_of
@@ -30,6 +31,7 @@ from decube.store.types import Revision
 if TYPE_CHECKING:
     from decube.apiserver.aggregation.aggregator import Aggregator
     from decube.controllers.runtime.snapshot import CacheSnapshot
+    from decube.model.namespace_content import NamespaceContent
     from decube.registry.cache.owner_graph import OwnerGraph
 
 _JOB_KEY_PREFIX: Final = JOBS.key_prefix.encode()
@@ -50,7 +52,10 @@ class NamespaceController(ObjectController[Namespace]):
     reads = (API_SERVICES,)
     runs_on_full_store = True
 
-    def __init__(self, graph: OwnerGraph, aggregator: Aggregator) -> None:
+    def __init__(
+        self, graph: OwnerGraph, aggregator: Aggregator, content: NamespaceContent | None = None
+    ) -> None:
+        self._content = content
         self._graph = graph
         self._aggregator = aggregator
 
@@ -64,6 +69,7 @@ class NamespaceController(ObjectController[Namespace]):
         graph, name = self._graph, name_of(namespace)
         # The graph then has all that was created before admission began to reject new objects.
         await graph.wait_for_revision(Revision(int(namespace["metadata"]["resourceVersion"])))
+        of_jobs = await self._delete_content_of_jobs(namespace)
         # Lazily, because a plan deletes only the first objects of a large namespace.
         pods, objects = graph.pods_in_namespace(name), graph.objects_in_namespace(name)
         # A Job can hold a pod's finalizer until it has a replacement, which admission rejects.
@@ -82,6 +88,7 @@ class NamespaceController(ObjectController[Namespace]):
             None if pods or steps else await self._delete_aggregated_api_objects(namespace, context)
         )
         remaining = RemainingNamespaceContent() if aggregated is None else aggregated
+        remaining.merge(of_jobs)
         for entry in content:
             remaining.add(graph.kind_of_storage_key(entry.row.key), entry.view.finalizers)
         if steps:
@@ -99,6 +106,19 @@ class NamespaceController(ObjectController[Namespace]):
             steps += _plan_conditions_update(namespace, remaining, snapshot)
         steps.append(plan_update(namespace, _without_namespace_finalizer, "finalize"))
         return ReconcilePlan(steps, poll_s)
+
+    async def _delete_content_of_jobs(self, namespace: Namespace) -> RemainingNamespaceContent:
+        remaining = RemainingNamespaceContent()
+        if self._content is not None:
+            try:
+                counts = await self._content.delete(name_of(namespace), uid_of(namespace))
+            except DecubeError as error:
+                remaining.failures.append(f"jobs.decube: {error.message}")
+            else:
+                remaining.resources.update(
+                    {f"{name}.decube": size for name, size in counts.items()}
+                )
+        return remaining
 
     async def _delete_aggregated_api_objects(
         self, namespace: Namespace, context: ControllerContext

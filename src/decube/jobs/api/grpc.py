@@ -266,7 +266,7 @@ class FileRpcHandlers:
             yield content
 
         sha256 = hashlib.sha256(content).hexdigest()
-        await self._artifacts.upload(user, sha256, chunks(), len(content))
+        await self._artifacts.upload(user, sha256, chunks(), len(content), request.namespace)
         return pb.UploadFileResponse(argument=UPLOAD_PREFIX + sha256)
 
     async def list_files(

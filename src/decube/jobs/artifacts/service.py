@@ -16,6 +16,7 @@ from decube.access.users import ADMINISTRATORS
 from decube.jobs.artifacts.storage import uploads_of, validate_digest
 from decube.jobs.definitions.steps import directory_of
 from decube.jobs.file_names import file_name_error
+from decube.jobs.namespaces import namespace_of
 from decube.jobs.runs.states import StaleAttempt, can_be_adopted, is_dispatched
 from decube.jobs.runs.storage import RunUpdate
 from decube.jobs.types import (
@@ -28,12 +29,13 @@ from decube.jobs.types import (
     StoredFile,
 )
 from decube.kit.errors import DecubeError, Invalid, NotFound
-from decube.model.names import quoted
+from decube.model.names import quoted, validate_namespace
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 
-    from decube.access.users import User
+    from decube.access.users import ExecutorLabels, User
+    from decube.jobs.admission import NamespaceAdmission
     from decube.jobs.artifacts.storage import FileStorage
     from decube.jobs.protocol import Artifacts
     from decube.jobs.runs.storage import RunStorage
@@ -65,12 +67,27 @@ class ArtifactService:
         self._files = files
         self._runs = runs
         self._environment = environment
+        self.admission: NamespaceAdmission | None = None
+        self.grants_namespace: Callable[[ExecutorLabels, str], bool] = lambda *_: True
 
     async def upload(
-        self, user: User, sha256: str, chunks: AsyncIterator[bytes], expected_bytes: int
+        self,
+        user: User,
+        sha256: str,
+        chunks: AsyncIterator[bytes],
+        expected_bytes: int,
+        namespace: str = "",
     ) -> int:
         """Store a user's file for a parameter, and return its size. Raises like `FileStorage`."""
-        return await self._files.write(uploads_of(user.name), sha256, chunks, expected_bytes)
+        if namespace and self.admission is not None:
+            await self.admission.admit(validate_namespace(namespace))
+        folder, chunks = uploads_of(user.name, namespace), self._charged(namespace, chunks)
+        return await self._files.write(folder, sha256, chunks, expected_bytes)
+
+    def _charged(self, namespace: str, chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+        if not namespace or self.admission is None:
+            return chunks
+        return self.admission.quotas.admit_file(namespace, chunks)
 
     async def inputs_of(
         self, job: Job, arguments: Mapping[str, str], user: User, retried: Sequence[InputFile]
@@ -85,7 +102,8 @@ class ArtifactService:
             if parameter.type != "file" or name not in arguments:
                 continue
             folders = [entry.run for entry in retried if entry.variable == name]
-            folders.append(uploads_of(user.name))
+            scopes = dict.fromkeys((namespace_of(job.metadata.name), ""))
+            folders += [uploads_of(user.name, scope) for scope in scopes]
             if ADMINISTRATORS in user.groups:
                 folders.append("")  # the uploads of earlier releases, whose users are unknown
             found = await self._find_upload(name, arguments[name], folders)
@@ -143,10 +161,14 @@ class ArtifactService:
         """Yield a byte range of a file. Raises like `FileStorage.read`."""
         return self._files.read(entry.run, entry.file.sha256, start, end)
 
-    async def find_input(self, executor: str, run_id: str, sha256: str) -> RunFile:
+    async def find_input(
+        self, executor: str, run_id: str, sha256: str, granted: ExecutorLabels = ()
+    ) -> RunFile:
         """Return an input of a run that an executor has. Raises `Conflict` and `NotFound`."""
         run = await self._runs.get(run_id)
         _require_executor(run, executor)
+        if not self.grants_namespace(granted, namespace_of(run.spec.job)):
+            raise StaleAttempt(f"the token of executor {executor} no longer grants run {run_id}")
         for entry in run.spec.inputs:
             if entry.file.sha256 == sha256:
                 return RunFile(entry.run, entry.file)
@@ -161,7 +183,8 @@ class ArtifactService:
         expected_bytes: int,
     ) -> int:
         """Store a result file of a run that an executor has, and return its size."""
-        _require_executor(await self._runs.get(run_id), executor)
+        _require_executor(run := await self._runs.get(run_id), executor)
+        chunks = self._charged(namespace_of(run.spec.job), chunks)
         return await self._files.write(run_id, sha256, chunks, expected_bytes)
 
     async def record(self, executor: str, run_id: str, artifacts: Artifacts) -> None:

@@ -2,6 +2,7 @@
 
     job-files/1767225600123456789/SHA256    a result of this run
     job-files/uploads-USER/SHA256           a file that a user sent for a parameter
+    job-files/uploads.NAMESPACE-USER/SHA256 the same, for a job of a namespace
     job-files/uploads/SHA256                the same, of an earlier release, which kept no user
 
 An object is named after its content, which is verified before the object appears. So a write can be
@@ -137,9 +138,17 @@ def _spare_bytes(directory: Path) -> float:
     return float("inf")
 
 
-def uploads_of(user: str) -> str:
+def uploads_of(user: str, namespace: str = "") -> str:
     """Return the folder of a user's uploads. A name can have any characters, so it is hashed."""
-    return f"{UPLOADS}-{hashlib.sha256(user.encode()).hexdigest()[:32]}"
+    scope = f".{namespace}" if namespace else ""
+    return f"{UPLOADS}{scope}-{hashlib.sha256(user.encode()).hexdigest()[:32]}"
+
+
+async def upload_folders(location: Location, namespace: str) -> list[str]:
+    """List the folders with the uploads for a namespace, as prefixes of keys."""
+    names = await location.list_folders(FILES_FOLDER)
+    own = f"{UPLOADS}.{namespace}"
+    return [f"{FILES_FOLDER}/{name}" for name in names if name.rpartition("-")[0] == own]
 
 
 def validate_digest(sha256: str) -> None:

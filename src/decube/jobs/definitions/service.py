@@ -9,6 +9,7 @@ import msgspec
 
 from decube.access.guard import OpenGuard
 from decube.access.run_tokens import RunTokenHooks
+from decube.jobs.admission import AdmittedObjects, NamespaceAdmission
 from decube.jobs.definitions.listing import list_query
 from decube.jobs.definitions.secrets import JOB_SECRETS
 from decube.jobs.definitions.step_jobs import read_step_jobs
@@ -68,11 +69,18 @@ class DefinitionService:
     """
 
     def __init__(
-        self, store: Store, unreadable: UnreadableRows, *, clock: Clock = _CLOCK, ids: Ids = _IDS
+        self,
+        store: Store,
+        unreadable: UnreadableRows,
+        *,
+        clock: Clock = _CLOCK,
+        ids: Ids = _IDS,
+        admission: NamespaceAdmission | None = None,
     ) -> None:
         self.authorize_sources: Callable[[Job, User], None] | None = None
         self._store = store
-        self._objects = Objects(store, JOBS, unreadable, clock=clock, ids=ids)
+        self._objects = AdmittedObjects(store, JOBS, unreadable, clock=clock, ids=ids)
+        self._objects.admission = self._admission = admission
         self._secrets = Objects(store, JOB_SECRETS, unreadable, clock=clock, ids=ids)
         self.accounts = AccountPolicy(OpenGuard(), RunTokenHooks())
 
@@ -152,6 +160,8 @@ class DefinitionService:
         """Return the job that `create` would store, or raise its error."""
         job = Job(ObjectMeta(name=Name(name), labels=labels), spec)
         await self._validate(job, author)
+        if self._admission is not None:
+            await self._admission.admit(namespace_of(name))
         with suppress(NotFound):
             await self.get(name)
             raise AlreadyExists(f"job {name} already exists")

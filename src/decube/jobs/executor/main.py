@@ -17,6 +17,7 @@ from decube.jobs.executor.client import ExecutorClient, TokenSource
 from decube.jobs.executor.data_directory import lock_data_directory, wait_until_deleted
 from decube.jobs.executor.executor import ExecutorWorker
 from decube.jobs.executor.identity import IdentityRuntime
+from decube.jobs.executor.isolation import Sandboxes, isolation_problem, sandboxes_of
 from decube.jobs.executor.runtimes.simulated import SimulatedJobRuntime
 from decube.jobs.executor.runtimes.supervised import (
     containerd_runtime,
@@ -30,6 +31,7 @@ from decube.jobs.executor.transfers.transfer import FileServer
 from decube.jobs.protocol import (
     FILES_FEATURE,
     IDENTITY_FEATURE,
+    ISOLATION_FEATURE,
     OUTPUTS_FEATURE,
     SECRET_FILES_FEATURE,
 )
@@ -72,11 +74,15 @@ def run(options: ExecutorOptions) -> int:
         lock_data_directory(options.directory(), user) as instance,
         asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner,
     ):
-        runner.run(_run_executors(options, instance, user))
+        if problem := isolation_problem(options):
+            _log.info("this executor can serve one namespace, or global jobs", reason=problem)
+        runner.run(_run_executors(options, instance, user, isolates=not problem))
     return 0
 
 
-async def _run_executors(options: ExecutorOptions, instance: str, user: JobUser | None) -> None:
+async def _run_executors(
+    options: ExecutorOptions, instance: str, user: JobUser | None, *, isolates: bool
+) -> None:
     if options.runtime == "container":
         options = replace(options, containerd=await _ensure_containerd(options.containerd))
     servers = await _wait_for_servers(options)
@@ -86,14 +92,20 @@ async def _run_executors(options: ExecutorOptions, instance: str, user: JobUser 
         directory=options.directory(),
         owner=None if user is None else (user.uid, user.gid),
         is_in_pod=options.runtime in ("container", "kubernetes"),
+        sandboxes=sandboxes_of(options) if isolates and options.runtime == "process" else None,
     )
-    features = _KUBERNETES_FEATURES if options.runtime == "kubernetes" else _ALL_FEATURES
+    features: tuple[str, ...] = (
+        _KUBERNETES_FEATURES if options.runtime == "kubernetes" else _ALL_FEATURES
+    )
+    features += (ISOLATION_FEATURE,) * isolates
     executors, access = [], servers.access_for_jobs()
     for number in range(options.count):
         suffix = f"-{number + 1}" if options.count > 1 else ""
         files = FileServer(options.name + suffix, servers.copy_client, signed)
         inner = IdentityRuntime(
-            _create_runtime(options, instance, user), access, options.directory()
+            _create_runtime(options, instance, user, transfers.sandboxes),
+            access,
+            options.directory(),
         )
         runtime = TransferringRuntime(inner, files, transfers)
         labels = {"runtime": options.runtime, **options.labels}
@@ -156,9 +168,11 @@ async def _wait_for_servers(options: ExecutorOptions) -> ServerTracker:
             return servers
 
 
-def _create_runtime(options: ExecutorOptions, instance: str, user: JobUser | None) -> JobRuntime:
+def _create_runtime(
+    options: ExecutorOptions, instance: str, user: JobUser | None, sandboxes: Sandboxes | None
+) -> JobRuntime:
     if options.runtime == "process":
-        return process_runtime(options.directory(), user)
+        return process_runtime(options.directory(), user, sandboxes)
     if options.runtime == "container":
         socket = options.containerd or CONTAINERD_SOCKET
         return containerd_runtime(

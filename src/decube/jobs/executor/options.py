@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 RuntimeName = Literal["process", "container", "kubernetes", "simulated"]
+IsolationName = Literal["namespace", "none"]
 NetworkName = Literal["pod", "host"]
 CAPACITY_DEFAULT: Final = 10
 GRACE_S_DEFAULT: Final = 60.0
@@ -72,6 +73,7 @@ class ExecutorOptions:
     network: NetworkName = "pod"
     cluster: ClusterOptions = field(default_factory=ClusterOptions)
     user: str = ""
+    isolation: IsolationName = "namespace"
     data_dir: Path | None = None
     grace_s: float = GRACE_S_DEFAULT
     log_level: str = "info"
@@ -90,10 +92,15 @@ class ExecutorOptions:
                 "--ca-fingerprint cannot be combined with --cacert, --cert and --key",
                 field="ca_fingerprint",
             )
+        self._validate_runtime_options()
+
+    def _validate_runtime_options(self) -> None:
         if self.count > 1 and self.runtime != "simulated":
             raise Invalid("--count is only for --runtime simulated", field="count")
         if self.user and self.runtime != "process":
             raise Invalid("--user is only for --runtime process", field="user")
+        if self.isolation == "none" and self.runtime != "process":
+            raise Invalid("--isolation is only for --runtime process", field="isolation")
         if self.runtime != "container":
             for field_name, default in (
                 ("containerd", CONTAINERD_SOCKET),

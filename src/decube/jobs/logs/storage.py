@@ -4,7 +4,7 @@
 
 The folder is the first digits of the run ids, which span 16 minutes. The file name holds the first
 and the last run in the block. So a log is found among a few blocks, however many runs there are.
-Blocks are only ever merged into larger ones, and deleted.
+Blocks are only ever merged into larger ones, rewritten without some runs, and deleted.
 
 If an executor switched servers, several servers have written chunks of one log. These can overlap;
 a reader gets each byte once.
@@ -31,7 +31,7 @@ from decube.jobs.logs.blocks import (
 from decube.kit.errors import Corrupt, NotFound
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Sequence
+    from collections.abc import AsyncIterator, Collection, Sequence
     from datetime import datetime
 
     from decube.archives.location.protocol import Location
@@ -147,6 +147,25 @@ class LogStorage:
         content = await self.location.read(block.key, 0, block.size_bytes)
         end = HEADER_BYTES + index_bytes(content, f"{self.location.url}/{block.key}")
         return list(BlockIndex(content[HEADER_BYTES:end]).chunks(content))
+
+    async def remove_runs(self, runs: Collection[int]) -> None:
+        """Rewrite the blocks that have logs of some runs without them. It can be repeated."""
+        for folder, group in groupby(sorted(runs), folder_of):
+            own = list(group)
+            self._catalog.forget(folder)
+            for block in await self._catalog.blocks(folder):
+                if not any(block.first <= run <= block.last for run in own):
+                    continue
+                try:
+                    chunks = await self.read_block(block)
+                except Corrupt:  # no reader gets anything of it either
+                    continue
+                kept = [chunk for chunk in chunks if chunk.log.run not in runs]
+                if not kept:
+                    await self.location.delete([block.key])
+                elif len(kept) < len(chunks):
+                    await self.replace([block], kept)
+            self._catalog.forget(folder)
 
     async def remove_old(self, history_s: float) -> int:
         """Delete the log folders that are unmodified for `history_s`, and return their count."""

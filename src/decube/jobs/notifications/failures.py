@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
 
-_PREFIX: Final = f"{ROOT}notification-failures/".encode()
-_KEYS: Final = KeyRange.prefix(_PREFIX)
+FAILURES_PREFIX: Final = f"{ROOT}notification-failures/".encode()
+_KEYS: Final = KeyRange.prefix(FAILURES_PREFIX)
 _RETENTION: Final = timedelta(days=1)
 
 
@@ -37,7 +37,7 @@ class DeliveryFailure(msgspec.Struct, frozen=True, kw_only=True):
 
 def failure_key(job: str, receiver: int) -> bytes:
     """Return a receiver's key. It has the index, so that a corrected URL clears the failure."""
-    return _PREFIX + f"{job}/{receiver}".encode()
+    return FAILURES_PREFIX + f"{job}/{receiver}".encode()
 
 
 async def list_failures(store: Store, now: datetime) -> list[DeliveryFailure]:

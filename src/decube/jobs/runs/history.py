@@ -254,9 +254,7 @@ class RunHistory:
             runs = [self._storage.decode_or_report(row) for row in page.kvs]
             old = [run for run in runs if run and run.status.finished_at < cutoff]
             if old:
-                keys = [FINISHED_RUNS.key(run.metadata.namespace, run.metadata.name) for run in old]
-                keys += {idempotency_key(run.spec) for run in old if run.spec.idempotency_key}
-                keys += [key for run in old for key in index_entries(run, is_finished=True)]
+                keys = dict.fromkeys(key for run in old for key in keys_of_finished_run(run))
                 await self._store.txn(Txn(success=tuple(Delete(KeyRange(key)) for key in keys)))
 
     async def _removal_batches(self, start: bytes, end: bytes) -> AsyncIterator[KeyRange]:
@@ -271,6 +269,14 @@ class RunHistory:
             if not page.more or not page.kvs:
                 return
             start = page.kvs[-1].key + b"\0"
+
+
+def keys_of_finished_run(run: Run) -> list[bytes]:
+    """Return all keys that are deleted with a finished run."""
+    keys = [FINISHED_RUNS.key(run.metadata.namespace, run.metadata.name)]
+    if run.spec.idempotency_key:
+        keys.append(idempotency_key(run.spec))
+    return keys + index_entries(run, is_finished=True)
 
 
 async def _pages(read: RangeReader, keys: KeyRange, size: int) -> AsyncIterator[Sequence[KeyValue]]:

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
 
     from decube.access.users import User
+    from decube.jobs.admission import NamespaceAdmission
     from decube.jobs.definitions.catalog import JobCatalog
     from decube.jobs.runs.storage import RunStorage
     from decube.jobs.types import JobSpec, StepJob
@@ -43,7 +44,7 @@ if TYPE_CHECKING:
     from decube.model.names import Name
     from decube.objects.objects import Companions
     from decube.store.protocol import Store
-    from decube.store.types import KeyValue, Operation
+    from decube.store.types import Compare, KeyValue, Operation
 
     RequireAccounts = Callable[[str, JobSpec, Mapping[str, StepJob]], Awaitable[None]]
     InputsOf = Callable[
@@ -81,6 +82,7 @@ class RunService:
         self._catalog = catalog
         self._clock = clock
         self.new_id = RunIdGenerator(clock).new
+        self.admission: NamespaceAdmission | None = None
         self.inputs_of: InputsOf = _no_inputs
         self.authorize_read: Callable[[User, str, str], Awaitable[None]] = _allow
         self.require_accounts: RequireAccounts = _allow
@@ -278,12 +280,14 @@ class RunService:
         self, drafts: Sequence[Run], companions: Companions = NO_COMPANIONS
     ) -> list[Run]:
         """Store new runs. For a repeated idempotency key, return the existing run instead."""
+        drafts, compares = await self._admit_to_namespaces(drafts)
+        compares += companions.compares
         stored = []
         creations = ((run, self._build_creation(run)) for run in drafts)
         for batch in in_batches(creations, lambda creation: creation[1]):
             nested = operations_of([write for _, write in batch])
             response = await self._store.txn(
-                Txn(compares=companions.compares, success=(*nested, *companions.writes))
+                Txn(compares=compares, success=(*nested, *companions.writes))
             )
             if not response.succeeded:
                 raise Conflict("the run was not queued: what it depends on has changed")
@@ -294,6 +298,27 @@ class RunService:
                 else:
                     stored.append(await self._resolve_create_conflict(run, result))
         return stored
+
+    async def _admit_to_namespaces(
+        self, drafts: Sequence[Run]
+    ) -> tuple[Sequence[Run], tuple[Compare, ...]]:
+        """Return new runs with the uids of their Namespaces, and the conditions for their write."""
+        namespaces = {run.metadata.namespace for run in drafts} - {""}
+        if self.admission is None or not namespaces:
+            return drafts, ()
+        uids = {"": ""}
+        compares: list[Compare] = []
+        for namespace in namespaces:
+            own = [run for run in drafts if run.metadata.namespace == namespace]
+            admitted = await self.admission.admit(namespace, own)
+            uids[namespace] = admitted.uid
+            compares += admitted.compares
+        replace = msgspec.structs.replace
+        runs = [
+            replace(run, spec=replace(run.spec, namespace_uid=uids[run.metadata.namespace]))
+            for run in drafts
+        ]
+        return runs, tuple(compares)
 
     async def _validate_idempotency_keys(self, drafts: Sequence[Run]) -> None:
         """Raise `Conflict` if an idempotency key was used before with other arguments."""

@@ -143,7 +143,8 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
 
     `job`, `schedule` and `trigger` are qualified names, and the run is in the namespace of `job`.
     `secret_options` declares those of `secret_names` that are files or have a source.
-    With `log_groups`, only their members may read its log.
+    With `log_groups`, only their members may read its log. `namespace_uid` is that of the
+    Namespace, if there is such an object.
 
     In the store, `revision` takes the place of a long command and of the steps; see `revisions`.
 
@@ -195,6 +196,7 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     approvers: tuple[str, ...] = ()
     revision: str = ""
     log_groups: tuple[str, ...] = ()
+    namespace_uid: str = ""
 
 
 class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):

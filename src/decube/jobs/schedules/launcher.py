@@ -21,6 +21,7 @@ import structlog
 from msgspec.structs import replace
 
 from decube.jobs.definitions.secrets import KeyMissing
+from decube.jobs.quotas import QuotaExceeded
 from decube.jobs.schedules.runs import RunSubmitter, ScheduledRun
 from decube.jobs.schedules.types import (
     SCHEDULES,
@@ -169,7 +170,7 @@ class ScheduleLauncher:
         delayed = await self._delay_of_only_run(schedule, due)
         try:
             await self._launch_run(schedule, time, None, unfinished, [*misses, *replaced, *delayed])
-        except (NotFound, Invalid, Denied, Corrupt, KeyMissing) as error:
+        except (NotFound, Invalid, Denied, Corrupt, KeyMissing, QuotaExceeded) as error:
             if isinstance(error, KeyMissing) and not misses:
                 raise  # retried, because the key can arrive before the next time
             reason = error.message

@@ -61,6 +61,7 @@ def build_child(
         is_inline=not step.job,
         log_groups=workflow.log_groups,
         approvers=_approvers_of(workflow, step, statuses),
+        namespace_uid=workflow.namespace_uid,
     )
     if step.job:
         spec = _as_run_of_job(spec, step.job, parent)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from decube.jobs.definitions.step_validation import MACHINES_MAX
 from decube.jobs.definitions.steps import task_of_step
-from decube.jobs.runs.dispatch.matching import grant_for, no_executor_reason
+from decube.jobs.runs.dispatch.matching import grant_for, is_match, no_executor_reason
 from decube.jobs.workflows.conditions import is_satisfied
 from decube.jobs.workflows.records import STEP_RUNS_MAX
 from decube.kit.errors import Invalid, Unavailable
@@ -88,8 +88,8 @@ class MachineSelector:
                     yield step
 
     def _matching_machines(self, step: Step) -> set[str]:
-        required, executors = self._required_labels(step).items(), self._executors
-        return {name for name, offered in executors.items() if required <= offered.items()}
+        required, executors = self._required_labels(step), self._executors
+        return {name for name, offered in executors.items() if is_match(required, offered)}
 
     def _required_labels(self, step: Step) -> Mapping[str, str]:
         spec = self._run.spec

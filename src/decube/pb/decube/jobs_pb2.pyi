@@ -1134,6 +1134,7 @@ class Executor(_message.Message):
     RUNTIME_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     CONNECTED_AT_FIELD_NUMBER: _builtins.int
+    NAMESPACES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     capacity: _builtins.int
     running: _builtins.int
@@ -1142,6 +1143,10 @@ class Executor(_message.Message):
     connected_at: _builtins.str
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    @_builtins.property
+    def namespaces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """GLOBAL stands for global jobs, and ALL for all jobs."""
+
     def __init__(
         self,
         *,
@@ -1152,10 +1157,11 @@ class Executor(_message.Message):
         runtime: _builtins.str = ...,
         version: _builtins.str = ...,
         connected_at: _builtins.str = ...,
+        namespaces: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["capacity", b"capacity", "connected_at", b"connected_at", "labels", b"labels", "name", b"name", "running", b"running", "runtime", b"runtime", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["capacity", b"capacity", "connected_at", b"connected_at", "labels", b"labels", "name", b"name", "namespaces", b"namespaces", "running", b"running", "runtime", b"runtime", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -23,6 +23,7 @@ from decube.kube.resource_lists import (
     qos_class,
 )
 from decube.kube.volumes import storage_class_of
+from decube.model.namespace_content import ACTIVE_RUNS, JOB_BYTES
 
 if TYPE_CHECKING:
     from decube.kube.api import (
@@ -75,7 +76,7 @@ def is_quota_resource_evaluated(name: str) -> bool:
     """Return whether objects can use a resource of `hard`. Validation checks unqualified names."""
     return (
         "/" not in name
-        or name in (OBJECT_BYTES, OBJECT_COUNT)
+        or name in (OBJECT_BYTES, OBJECT_COUNT, ACTIVE_RUNS, JOB_BYTES)
         or name.startswith(("count/", "requests."))
         or _PER_STORAGE_CLASS in name
         or name.endswith(_PER_DEVICE_CLASS)

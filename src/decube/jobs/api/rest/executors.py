@@ -19,6 +19,7 @@ from decube.jobs.protocol import (
 )
 from decube.kit.errors import Invalid, Unavailable
 from decube.model.names import quoted
+from decube.model.namespace_grants import served_namespaces, without_grants
 from decube.serving.rest.access import set_object, user_of
 from decube.serving.rest.asgi import Scope
 from decube.serving.rest.openapi.schemas import NON_EMPTY_STRING
@@ -42,7 +43,10 @@ SessionId = Annotated[str, Path("The id of its session.", schema=NON_EMPTY_STRIN
 
 
 class ExecutorView(msgspec.Struct, frozen=True, kw_only=True):
-    """A connected executor, which runs at most `capacity` jobs at once."""
+    """A connected executor, which runs at most `capacity` jobs at once.
+
+    Among the `namespaces` that it serves, `GLOBAL` stands for global jobs, and `ALL` for all jobs.
+    """
 
     name: str
     labels: dict[str, str]
@@ -51,6 +55,7 @@ class ExecutorView(msgspec.Struct, frozen=True, kw_only=True):
     runtime: Runtime
     version: str
     connected_at: str
+    namespaces: list[str]
 
 
 class ExecutorList(msgspec.Struct, frozen=True):
@@ -79,7 +84,8 @@ def executor_view_of(executor: Executor, running: int) -> ExecutorView:
     meta, spec = executor.metadata, executor.spec
     return ExecutorView(
         name=meta.name,
-        labels=meta.labels,
+        labels=without_grants(meta.labels),
+        namespaces=served_namespaces(meta.labels),
         capacity=spec.capacity,
         running=running,
         runtime=spec.runtime,

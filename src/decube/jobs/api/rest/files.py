@@ -81,7 +81,7 @@ class FileRoutes:
         self,
         scope: Scope,
         sha256: Digest,
-        namespace: JobNamespace = "",  # noqa: ARG002 - it selects the role
+        namespace: JobNamespace = "",
     ) -> ASGIApp:
         """Upload a file for a parameter of a job.
 
@@ -90,7 +90,9 @@ class FileRoutes:
         """
         return _receive_file(
             sha256,
-            lambda chunks, size: self._artifacts.upload(user_of(scope), sha256, chunks, size),
+            lambda chunks, size: self._artifacts.upload(
+                user_of(scope), sha256, chunks, size, namespace
+            ),
         )
 
     @get(
@@ -130,7 +132,9 @@ class FileRoutes:
         self, scope: Scope, name: ExecutorName, run_id: RunId, sha256: Digest
     ) -> ASGIApp:
         """Download an input file of a run, as its executor."""
-        return self._send_file(scope, await self._artifacts.find_input(name, run_id, sha256))
+        granted = user_of(scope).executor_labels
+        entry = await self._artifacts.find_input(name, run_id, sha256, granted)
+        return self._send_file(scope, entry)
 
     @put(
         "/api/v1/executors/{name}/runs/{id}/files/{sha256}/content",

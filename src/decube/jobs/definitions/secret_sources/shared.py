@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from msgspec.structs import replace
 
+from decube.jobs.admission import AdmittedObjects, NamespaceAdmission
 from decube.jobs.definitions.listing import list_query
 from decube.jobs.definitions.secret_references import validate_shared_name
 from decube.jobs.definitions.secrets import validate_secret_value
@@ -22,7 +23,6 @@ from decube.model.metadata import ObjectMeta, Resource
 from decube.model.names import Name
 from decube.model.selector import EVERYTHING
 from decube.objects.kind import Kind
-from decube.objects.objects import Objects
 from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
@@ -62,12 +62,19 @@ SHARED_SECRETS: Final = Kind(
 class SharedSecretService:
     """Sets, lists and decrypts shared secrets by their qualified names. Can raise `KeyMissing`."""
 
-    def __init__(self, store: Store, keys: SecretCipher, unreadable: UnreadableRows) -> None:
+    def __init__(
+        self,
+        store: Store,
+        keys: SecretCipher,
+        unreadable: UnreadableRows,
+        admission: NamespaceAdmission | None = None,
+    ) -> None:
         self._store = store
         self._keys = keys
-        self._objects = Objects(
+        self._objects = AdmittedObjects(
             store, SHARED_SECRETS, unreadable, clock=SystemClock(), ids=RandomIds()
         )
+        self._objects.admission = admission
 
     async def set(self, name: str, value: str) -> None:
         """Create a secret, or replace its value. Raises `Invalid`, which never has the value."""

@@ -14,7 +14,14 @@ from decube.containers.image_names import pull_failure_reason
 from decube.containers.logs import LogFile, LogPipe, LogWatch, LogWatcher, unlink_log_pipe
 from decube.containers.processes import terminate_processes
 from decube.containers.registries.puller import ImagePuller
-from decube.containers.types import ContainerConfig, ContainerExit, Mount, Resources, SandboxConfig
+from decube.containers.types import (
+    ContainerConfig,
+    ContainerExit,
+    Mount,
+    Resources,
+    SandboxConfig,
+    SecurityOptions,
+)
 from decube.jobs.executor.runtimes.interface import EXCHANGE, POD_EXCHANGE_PATH
 from decube.jobs.executor.supervisor import secret_files
 from decube.kit.backoff import Backoff, BackoffPolicy
@@ -144,6 +151,8 @@ class ContainerdPod:
             environment=secret_files.pod_environment(request),
             mounts=((mount,) if exchange.is_dir() else ()) + await self._mount_secret_files(),
             resources=Resources(memory_bytes=request["memory_bytes"], cpus=request["cpus"]),
+            # Containers share a bridge, on which raw sockets can divert the traffic of others.
+            security=SecurityOptions(dropped_capabilities=("NET_RAW",) * ("namespace" in request)),
         )
         # Watch the log before starting the container, which can exit at once.
         self._changes = self._backend.changes.watch(self._directory)

@@ -153,6 +153,15 @@ class KubernetesJob:
             container["env"] = [{"name": name, "value": f"{POD_PATH}/{name}"} for name in files]
         if settings.service_account:
             pod["serviceAccountName"] = settings.service_account
+        if "namespace" in request:
+            # The default account is that of all teams, and may be allowed to read their Secrets.
+            pod["automountServiceAccountToken"] = bool(settings.service_account)
+            pod["enableServiceLinks"] = False
+            container["securityContext"] = {
+                "allowPrivilegeEscalation": False,
+                "capabilities": {"drop": ["NET_RAW"]},
+                "seccompProfile": {"type": "RuntimeDefault"},
+            }
         metadata: Json = {
             "labels": {_OWNER_LABEL: self._backend.owner, _JOB_LABEL: self._name},
             "annotations": settings.annotations,

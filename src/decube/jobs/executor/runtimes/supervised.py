@@ -25,8 +25,9 @@ import decube
 from decube.jobs.executor.runtimes.interface import RuntimeEvents, attempt_key, result_without_job
 from decube.jobs.executor.supervisor.protocol import MessageDecoder, encode_messages
 from decube.jobs.executor.supervisor.spawn import PATH_DEFAULT, JobUser
+from decube.jobs.namespaces import namespace_of
 from decube.kit.backoff import Backoff
-from decube.kit.errors import DecubeError, Internal, Unavailable
+from decube.kit.errors import DecubeError, Internal, Unavailable, system_reason
 from decube.kit.net.unix_sockets import bind_private_socket, short_socket_path
 from decube.kit.process.installed_package import installed_package
 from decube.kit.release import user_environment
@@ -36,6 +37,7 @@ from decube.kit.tasks import wait_at_most
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
+    from decube.jobs.executor.isolation import Sandboxes
     from decube.jobs.executor.options import ClusterOptions, NetworkName
     from decube.jobs.executor.supervisor.protocol import (
         AttemptResult,
@@ -59,11 +61,12 @@ _ENTRY_POINT: Final = (
 _log = structlog.get_logger("decube.executor")
 
 
-def process_runtime(directory: Path, user: JobUser | None) -> SupervisedRuntime:
-    """Return the runtime `process`, which runs commands on this machine as the given user."""
-    return SupervisedRuntime(
-        directory, _process_supervisor_command(user), base_environment(user), _missing_command_error
-    )
+def process_runtime(
+    directory: Path, user: JobUser | None, sandboxes: Sandboxes | None = None
+) -> SupervisedRuntime:
+    """Return the runtime `process`, which runs commands as a user, and those of teams confined."""
+    program, base = _process_supervisor_command(user), base_environment(user)
+    return SupervisedRuntime(directory, program, base, _missing_command_error, sandboxes)
 
 
 def containerd_runtime(
@@ -100,7 +103,9 @@ class SupervisedRuntime:
         program: SupervisorCommand,
         base: Mapping[str, str],
         problem: Callable[[Task], str],
+        sandboxes: Sandboxes | None = None,
     ) -> None:
+        self._sandboxes = sandboxes
         self._directory = directory
         self._program = program
         self._base = dict(base)
@@ -198,7 +203,29 @@ class SupervisedRuntime:
             "cpus": task.cpus,
             "secret_files": list(assignment.secret_files),
         }
-        self._send_command(attempt, {"do": "start", "with": request})
+        if namespace_of(assignment.job) and (problem := self._confine(request, assignment)):
+            self._fail_attempt(attempt, problem)
+        else:
+            self._send_command(attempt, {"do": "start", "with": request})
+
+    def _confine(self, request: StartRequest, assignment: Assignment) -> str:
+        """Add the isolation of a team's job to its request. Return why that fails, or ""."""
+        if self._connection is not None and not self._connection.isolates:
+            return (
+                "the executor's supervisor is of an earlier release, which cannot isolate "
+                "namespaces: restart the executor while no job runs"
+            )
+        request["namespace"] = namespace = namespace_of(assignment.job)
+        if self._sandboxes is not None:
+            try:
+                sandbox = self._sandboxes.of(namespace, assignment.namespace_uid)
+            except OSError as error:
+                return f"the executor cannot start a job: {system_reason(error)}"
+            name = sandbox["user"]
+            login = {"HOME": "", "USER": name, "LOGNAME": name, "SHELL": "/bin/sh"}
+            request["environment"] = self._base | login | assignment.environment
+            request["sandbox"] = sandbox
+        return ""
 
     def _secret_files_problem(self, assignment: Assignment) -> str:
         if not all(name.isidentifier() for name in assignment.secret_files):
@@ -292,6 +319,7 @@ class _SupervisorConnection(asyncio.Protocol):
         self._closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._events = events
         self._on_disconnect = on_disconnect
+        self.isolates = False
         self._lines = MessageDecoder()
         self._transport: asyncio.Transport | None = None
 
@@ -325,6 +353,7 @@ class _SupervisorConnection(asyncio.Protocol):
                 self._events.ended(message["end"], message["log"])
         elif event == "ready":
             self.has_secret_files = message.get("has_secret_files", False)
+            self.isolates = message.get("isolates", False)
             self.ready.set_result(None)
         elif event == "refused":
             self.ready.set_exception(Unavailable(message["message"], hint=message["hint"]))

@@ -124,7 +124,8 @@ class AttemptTable(Generic[JobT]):
         slot, directory = self._slots.take(), RunDirectory(self._directory, request["id"])
         try:
             slot.write(result)
-            directory.create_work(self._owner)
+            sandbox = request.get("sandbox")
+            directory.create_work((sandbox["uid"], sandbox["uid"]) if sandbox else self._owner)
             spool = LogSpool(slot.log, request["log_bytes_max"], self._budget)
         except OSError:
             slot.release()

@@ -75,6 +75,9 @@ class ProcessTable(AttemptTable[ProcessJob]):
         directory = str(job.directory.work)
         environment = request["environment"] | {"PWD": directory, ATTEMPT_VARIABLE: request["id"]}
         environment |= write_for_process(request, job.directory.work)
+        user, sandbox = self._user, request.get("sandbox")
+        if sandbox is not None:
+            user = JobUser(sandbox["uid"], sandbox["uid"], ())
         if not os.path.isdir(environment.get("HOME", "")):  # noqa: PTH112 - hot path
             environment["HOME"] = directory  # users such as `nobody` have no home
         if request["memory_bytes"] or request["cpus"]:
@@ -82,7 +85,7 @@ class ProcessTable(AttemptTable[ProcessJob]):
         cgroup = "" if job.cgroup is None else str(job.cgroup.path)
         output, job_output = os.pipe()
         try:
-            options = SpawnOptions(directory, job_output, self._user, cgroup)
+            options = SpawnOptions(directory, job_output, user, cgroup, sandbox)
             pid = spawn(request["command"], environment, options)
         except BaseException:
             os.close(output)

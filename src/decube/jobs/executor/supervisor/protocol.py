@@ -33,14 +33,23 @@ EndCause = Literal[
 """Why an attempt ended. `lease`: the executor's lease expired. `stopped`: the executor shut down.
 `vanished`: the supervisor was killed or the machine rebooted, so the result is unknown."""
 READ_BYTES: Final = 1 << 16
-READY: Final[Message] = {"event": "ready", "has_secret_files": True}
+READY: Final[Message] = {"event": "ready", "has_secret_files": True, "isolates": True}
 """The last event for a new connection. It names what older supervisors would silently ignore."""
+
+
+class Sandbox(TypedDict):
+    """The uid and user name of a team's job, and the files that it must not read."""
+
+    uid: int
+    user: str
+    hidden: list[str]
 
 
 class StartRequest(TypedDict):
     """The executor's command to the supervisor to start a job. A limit of 0 means none.
 
     The runtime `process` ignores `image`. The variables in `secret_files` are passed as files.
+    Only a team's job has a `namespace`, and as a process also a `sandbox`.
     """
 
     id: str
@@ -54,6 +63,8 @@ class StartRequest(TypedDict):
     memory_bytes: int
     cpus: float
     secret_files: NotRequired[list[str]]
+    namespace: NotRequired[str]
+    sandbox: NotRequired[Sandbox]
 
 
 class AttemptResult(TypedDict):

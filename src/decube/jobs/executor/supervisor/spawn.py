@@ -11,10 +11,15 @@ import errno
 import os
 import signal
 import subprocess
+from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
+
+from decube.jobs.executor.supervisor.sandbox import enter_sandbox
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
+
+    from decube.jobs.executor.supervisor.protocol import Sandbox
 
 PATH_DEFAULT: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _SHELL: Final = "/bin/sh"
@@ -45,6 +50,7 @@ class SpawnOptions(NamedTuple):
     output: int
     user: JobUser | None = None
     cgroup: str = ""
+    sandbox: Sandbox | None = None
 
 
 def spawn(command: list[str], environment: Mapping[str, str], options: SpawnOptions) -> int:
@@ -119,6 +125,8 @@ def _exec_in_child(
         if options.user is not None:
             # Opening /dev/stdout or /dev/stderr needs the permission to write to the pipe.
             os.fchown(options.output, options.user.uid, options.user.gid)
+            if options.sandbox is not None:
+                enter_sandbox(options.sandbox, Path(options.directory))
             options.user.assume()
         os.chdir(options.directory)
         for number in (*_IGNORED_BY_PYTHON, *OUTLIVED_SIGNALS):

@@ -2,6 +2,7 @@
 
     runs/RUN.ATTEMPT/exchange.json       what the job declares, for a restarted executor
     runs/RUN.ATTEMPT/uploaded.json       the same after the upload, with its outcome
+    runs/RUN.ATTEMPT/owner               the uid of a team's job
     runs/RUN.ATTEMPT/exchange/inputs/    $DECUBE_INPUTS
     runs/RUN.ATTEMPT/exchange/outputs    $DECUBE_OUTPUTS
     runs/RUN.ATTEMPT/exchange/results/   $DECUBE_RESULTS
@@ -53,7 +54,22 @@ class ExchangeDirectory:
         # Two files, because ext4 writes a file to the disk at once if it replaces another.
         self._declared = run_directory / "exchange.json"
         self._uploaded = run_directory / "uploaded.json"
-        self._owner = owner
+        self._owner_file = run_directory / "owner"
+        self._default_owner = owner
+
+    def set_owner(self, uid: int) -> None:
+        """Record that the job has a user of its own, also for a restarted executor."""
+        self._owner_file.write_text(str(uid))
+
+    @property
+    def _owner(self) -> tuple[int, int] | None:
+        try:
+            uid = int(self._owner_file.read_text())
+        except FileNotFoundError:
+            return self._default_owner
+        except ValueError as error:  # after a power loss
+            raise Invalid("the user of the job is not known any more") from error
+        return uid, uid
 
     def create(self) -> None:
         """Create the empty directories and the empty file of outputs."""
@@ -76,14 +92,15 @@ class ExchangeDirectory:
 
     def hand_over(self, *, to_any_user: bool) -> None:
         """Let the job write everything. An image can choose any user for its container."""
-        if not to_any_user and self._owner is None:
+        owner = self._owner
+        if not to_any_user and owner is None:
             return
         # The top comes last: until then, no other job of that user can swap in a link.
         for path in (*self.path.rglob("*"), self.path):
             if to_any_user:
                 path.chmod(0o777 if path.stat().st_mode & stat.S_IXUSR else 0o666)
-            elif self._owner is not None:
-                os.chown(path, *self._owner)
+            elif owner is not None:
+                os.chown(path, *owner)
 
     def read_state(self) -> ExchangeState | None:
         """Return the saved state; None if the job declares nothing."""
@@ -152,5 +169,5 @@ class ExchangeDirectory:
     def _validate_file(self, status: os.stat_result, description: str) -> None:
         if not stat.S_ISREG(status.st_mode):
             raise Invalid(f"{description} is not a regular file: copy links with `cp -L`")
-        if self._owner is not None and status.st_uid != self._owner[0]:
+        if (owner := self._owner) is not None and status.st_uid != owner[0]:
             raise Invalid(f"{description} does not belong to the user of the job")

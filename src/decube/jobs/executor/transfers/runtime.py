@@ -33,6 +33,7 @@ from decube.jobs.executor.supervisor.directories import RunDirectory
 from decube.jobs.executor.transfers.directory import ExchangeDirectory, ExchangeState
 from decube.jobs.executor.transfers.recent import RecentArtifacts, RecentFiles
 from decube.jobs.executor.transfers.transfer import FileTransfer
+from decube.jobs.namespaces import namespace_of
 from decube.kit.errors import system_reason
 from decube.kit.tasks import cancel_and_wait, run_in_network_thread
 
@@ -40,6 +41,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from pathlib import Path
 
+    from decube.jobs.executor.isolation import Sandboxes
     from decube.jobs.executor.runtimes.interface import JobRuntime, RuntimeEvents
     from decube.jobs.executor.supervisor.protocol import AttemptResult, EndCause
     from decube.jobs.executor.transfers.transfer import FileServer
@@ -52,11 +54,15 @@ _log = structlog.get_logger("decube.executor")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TransferOptions:
-    """The executor's data directory, the uid and gid of its jobs, and whether they run in pods."""
+    """The executor's data directory, the uid and gid of its jobs, and whether they run in pods.
+
+    With `sandboxes`, the jobs of teams have other users.
+    """
 
     directory: Path
     owner: tuple[int, int] | None
     is_in_pod: bool
+    sandboxes: Sandboxes | None = None
 
 
 @dataclass(slots=True)
@@ -176,6 +182,9 @@ class TransferringRuntime:
         task, options, exchange = assignment.task, self._options, self._exchange_of(key)
         try:
             RunDirectory(options.directory, key).create()
+            if options.sandboxes is not None and (namespace := namespace_of(assignment.job)):
+                uid = options.sandboxes.of(namespace, assignment.namespace_uid)["uid"]
+                exchange.set_owner(uid)
             exchange.create()
             if task.outputs or task.results:
                 limit = assignment.result_bytes_max

@@ -119,11 +119,14 @@ class RunAssigner:
         task, secret_names, cluster = run.spec.task, run.spec.secret_names, None
         if task.service_account:
             secret_names, cluster = (*secret_names, TOKEN_VARIABLE), self.cluster_of(run)
+        log_bytes_max = task.log_bytes_max or self.log_bytes_max
+        if namespace := run.metadata.namespace:
+            log_bytes_max = self._queue.limits.quotas.log_bytes_max(namespace, log_bytes_max)
         return Assignment(
             run=run.metadata.name,
             attempt=run.status.attempt,
             job=run.spec.job,
-            task=replace(task, log_bytes_max=task.log_bytes_max or self.log_bytes_max),
+            task=replace(task, log_bytes_max=log_bytes_max),
             environment=environment,
             secret_names=secret_names,
             secret_files=tuple(secret.name for secret in run.spec.secret_options if secret.as_file),
@@ -131,6 +134,7 @@ class RunAssigner:
             result_bytes_max=self.result_bytes_max if task.results else 0,
             is_urgent=bool(run.spec.parent),
             cluster=cluster,
+            namespace_uid=run.spec.namespace_uid,
         )
 
     async def unacknowledged(self, session: str) -> list[Assignment]:

@@ -14,12 +14,14 @@ from typing import TYPE_CHECKING, Final
 import structlog
 from msgspec.structs import replace
 
+from decube.jobs.namespaces import namespace_of
 from decube.jobs.protocol import Session, Verdicts, Work
+from decube.jobs.quotas import JobQuotas
 from decube.jobs.runs.dispatch.assigner import RunAssigner
 from decube.jobs.runs.dispatch.labels import LabelPolicy
 from decube.jobs.runs.dispatch.limits import CurrentLimits
 from decube.jobs.runs.dispatch.long_poll import LongPoll
-from decube.jobs.runs.dispatch.matching import grant_for
+from decube.jobs.runs.dispatch.matching import grant_for, is_match
 from decube.jobs.runs.dispatch.pending_reasons import with_pending_reason
 from decube.jobs.runs.dispatch.queue import RunQueue, cached_row, run_id_of, run_key
 from decube.jobs.runs.dispatch.rollback import RollbackReconciler
@@ -28,6 +30,7 @@ from decube.jobs.runs.dispatch.summary import (
     blocked_jobs_of,
     decode_summary,
     jobs_of,
+    namespaces_of,
     parents_of,
     schedules_of,
     sessions_of,
@@ -46,6 +49,7 @@ from decube.jobs.runs.storage import RUNS, RunStorage, RunUpdate
 from decube.kit.errors import DecubeError, Unavailable
 from decube.kit.tasks import wait_at_most
 from decube.model.names import Name
+from decube.model.namespace_grants import serves
 from decube.objects.cache import Cache
 from decube.store.revisions import read_current_revision
 from decube.store.types import Revision
@@ -93,13 +97,15 @@ class Dispatcher:
     `environments` is called once for each batch of runs. `server` is this server's `node.id`.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - one argument per dependency
         self,
         storage: RunStorage,
         sessions: ExecutorSessions,
         environments: Callable[[], Environment],
         clock: Clock,
         server: str,
+        *,
+        quotas: JobQuotas | None = None,
     ) -> None:
         self._server = server
         self.runs: Cache[RunSummary] = Cache(
@@ -110,12 +116,14 @@ class Dispatcher:
                 "session": sessions_of,
                 "schedule": schedules_of,
                 "job": jobs_of,
+                "namespace": namespaces_of,
                 "blocked": blocked_jobs_of,
                 "parent": parents_of,
                 "state": states_of,
             },
         )
-        self.queue = RunQueue(self.runs, CurrentLimits(storage.store, self.runs), clock)
+        limits = CurrentLimits(storage.store, self.runs, quotas or JobQuotas(storage.store, clock))
+        self.queue = RunQueue(self.runs, limits, clock)
         self._storage = storage
         self.sessions = sessions
         self.labels = LabelPolicy(storage.store)
@@ -130,6 +138,7 @@ class Dispatcher:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.runs.run())
             tasks.create_task(self.queue.limits.jobs.run())
+            tasks.create_task(self.queue.limits.quotas.cache.run())
             tasks.create_task(self.sessions.cache.run())
             tasks.create_task(self.sessions.pause.cache.run())
             tasks.create_task(self.labels.cache.run())
@@ -218,21 +227,23 @@ class Dispatcher:
         if not registration.resumed:
             self.labels.authorize(name, registration.labels, granted)
         labels = self.labels.admitted(registration.labels, granted)
+        self.labels.require_isolation(name, labels, registration.features)
         registration = replace(registration, labels=labels)
         ttl_s = self.sessions.ttl_s
         lease_s = self.sessions.lease_s if stops_jobs else ttl_s
         executor = await self.sessions.open(name, registration, lease_s)
         session = executor.status.session
         await self.reconciler.reconcile(executor, registration)
-        stop = await self._resume_attempts(name, session, registration.resumed)
+        stop = await self._resume_attempts(executor, registration.resumed)
         if executor.status.is_resuming:
             await self.sessions.resumed(executor)
         return Session(session, lease_s, stop, takes_reports=True, ttl_seconds=ttl_s)
 
     async def _resume_attempts(
-        self, name: str, session: str, resumed: Sequence[AttemptId]
+        self, executor: Executor, resumed: Sequence[AttemptId]
     ) -> tuple[AttemptId, ...]:
         """Move an executor's attempts to its new session, and return those that it must stop."""
+        name, session = executor.metadata.name, executor.status.session
         latest: dict[str, int] = {}
         for attempt in resumed:
             latest[attempt.run] = max(attempt.attempt, latest.get(attempt.run, 0))
@@ -241,6 +252,8 @@ class Dispatcher:
             status = run.status
             if status.executor != name or status.attempt != latest[run.metadata.name]:
                 raise StaleAttempt("it belongs to another attempt")
+            if not serves(executor.metadata.labels, namespace_of(run.spec.job)):
+                raise StaleAttempt("the executor's token no longer grants its namespace")
             return resume(run, session)
 
         results = await self._storage.update_all(
@@ -271,6 +284,7 @@ class Dispatcher:
         verdicts = await self._apply_reports(name, request.session, request.reports)
         await self.labels.cache.wait_until_loaded()
         labels = self.labels.admitted(executor.metadata.labels, granted)
+        self.labels.require_isolation(name, labels, executor.spec.features)
         if labels != executor.metadata.labels:
             executor = await self.sessions.relabel(executor, labels)
         if request.is_package_replaced != executor.status.is_package_replaced:
@@ -289,8 +303,9 @@ class Dispatcher:
                     assignments = [
                         assignment
                         for assignment in await self.assigner.unacknowledged(request.session)
-                        if (assignment.task.requires | grant_for(assignment.job)).items()
-                        <= poll.labels.items()
+                        if is_match(
+                            assignment.task.requires | grant_for(assignment.job), poll.labels
+                        )
                     ]
                     await self.queue.wait_until_requeued()
                     if free > len(assignments) and not poll.is_ended:

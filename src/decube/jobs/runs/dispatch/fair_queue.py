@@ -13,6 +13,8 @@ import heapq
 from collections import Counter, OrderedDict
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
+from decube.jobs.runs.dispatch.matching import matcher
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
@@ -21,10 +23,14 @@ Labels: TypeAlias = tuple[tuple[str, str], ...]
 
 
 class RunConstraints(NamedTuple):
-    """The executor labels that a run requires, and the concurrency limits that apply to it."""
+    """The executor labels that a run requires, and the concurrency limits that apply to it.
+
+    Among the runs of one user and priority, those with a lower `rank` come first.
+    """
 
     labels: Labels = ()
     limits: tuple[tuple[str, int], ...] = ()
+    rank: int = 0
 
 
 class QueuePosition(NamedTuple):
@@ -109,10 +115,10 @@ class FairQueue:
         `has_room` is called before each run, to check its concurrency limits.
         """
         servable: set[RunConstraints] = set()
-        for required in filter(set(labels.items()).issuperset, self._unparked):
+        for required in filter(matcher(labels), self._unparked):
             servable |= self._unparked[required]
         # For each priority and user, a heap with the first run of each servable lane.
-        heads_of: dict[tuple[int, str], list[tuple[str, RunConstraints]]] = {}
+        heads_of: dict[tuple[int, str], list[tuple[int, str, RunConstraints]]] = {}
         passed: list[tuple[int, float, str]] = []  # the turns without any, set aside until the end
         try:
             while count > 0 and servable and (turn := self._next_turn()):
@@ -120,21 +126,21 @@ class FairQueue:
                 lanes = self._lanes[priority, user]
                 if (heads := heads_of.get((priority, user))) is None:
                     heads = heads_of[priority, user] = [
-                        (next(iter(lanes[constraints])), constraints)
+                        (constraints.rank, next(iter(lanes[constraints])), constraints)
                         for constraints in lanes.keys() & servable
                     ]
                     heapq.heapify(heads)
                 if not heads:
                     passed.append(heapq.heappop(self._turns))
                     continue
-                run_id, constraints = heapq.heappop(heads)
+                _, run_id, constraints = heapq.heappop(heads)
                 if not has_room(constraints):
                     servable.discard(constraints)
                     continue
                 position = self._positions[run_id]
                 self.remove(run_id)
                 if lane := lanes.get(constraints):
-                    heapq.heappush(heads, (next(iter(lane)), constraints))
+                    heapq.heappush(heads, (constraints.rank, next(iter(lane)), constraints))
                 self._floor = max(self._floor, virtual_time)
                 self._virtual_times[user] = virtual_time + 1
                 count -= 1

@@ -3,15 +3,20 @@
 A run stores the limits of the definition with which it was queued. `max_running` follows later
 changes, so that an operator can throttle or drain a queue. Limits by label stay: they protect what
 the stored command works on, and a workflow passes them on to its steps.
+
+The quota of a namespace is one more limit, `quota/NAMESPACE`. It applies only to runs that need an
+executor, so a workflow holds none of it while its steps wait for it.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import math
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from decube.jobs.definitions.service import JOBS
+from decube.jobs.namespaces import namespace_of
 from decube.jobs.runs.storage import RUNS
 from decube.kit.errors import Corrupt
 from decube.kit.text import escape_bytes
@@ -20,10 +25,15 @@ from decube.objects.cache import Cache
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from decube.jobs.quotas import JobQuotas
     from decube.jobs.runs.dispatch.summary import RunSummary
     from decube.objects.cache_storage import Entry
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
+
+QUOTA_LIMIT: Final = "quota/"
+STORAGE_LIMIT: Final = "storage/"
+"""It has no slots, and applies while a namespace has used up its bytes."""
 
 
 class _JobSpecSummary(msgspec.Struct, frozen=True):
@@ -37,12 +47,24 @@ class _JobSummary(msgspec.Struct, frozen=True):
 class CurrentLimits:
     """Finds the limits that apply to a run now. `jobs` has the `max_running` of each job."""
 
-    def __init__(self, store: Store, runs: Cache[RunSummary]) -> None:
+    def __init__(self, store: Store, runs: Cache[RunSummary], quotas: JobQuotas) -> None:
+        self.quotas = quotas
         self.jobs: Cache[int] = Cache(store, JOBS.scope(), view=_max_running_of)
         self._runs = runs
 
     def of(self, run: Entry[RunSummary]) -> Mapping[str, int]:
         """Return the size of each concurrency limit that a run needs to start, by name."""
+        spec, limits = run.view.spec, self._of_job(run)
+        if spec.is_workflow or not (namespace := namespace_of(spec.job)):
+            return limits
+        quota = self.quotas.of(namespace)
+        if quota.is_full and not spec.parent:  # A workflow must not stop halfway.
+            limits = {STORAGE_LIMIT + namespace: 0, **limits}
+        if math.isfinite(quota.runs_max):
+            limits = {**limits, QUOTA_LIMIT + namespace: int(quota.runs_max)}
+        return limits
+
+    def _of_job(self, run: Entry[RunSummary]) -> Mapping[str, int]:
         spec = run.view.spec
         limit = f"job/{spec.job}"
         job, stored = self._job(spec.job), spec.limits.get(limit, 0)
@@ -57,13 +79,13 @@ class CurrentLimits:
     def held_by(self, run: Entry[RunSummary]) -> list[str]:
         """Return the limits in which a run takes room."""
         held = [limit_of_slot(slot) for slot in run.view.status.slots]
-        if self.max_running(limit := job_limit_without_slot(run.view)):
-            held.append(limit)
-        return held
+        return held + list(filter(self.max_running, limits_without_slot(run.view)))
 
     def max_running(self, limit: str) -> int:
-        """Return the current size of the limit of a job; 0 without one, and for other limits."""
+        """Return the current size of a job's limit or a quota; 0 without one, and for others."""
         kind, _, name = limit.partition("/")
+        if limit.startswith(QUOTA_LIMIT):
+            return int(size) if math.isfinite(size := self.quotas.of(name).runs_max) else 0
         return job.view if kind == "job" and (job := self._job(name)) else 0
 
     def has_job(self, name: str) -> bool:
@@ -85,12 +107,15 @@ def limit_of_slot(slot: str) -> str:
     return slot.rpartition("/")[0]
 
 
-def job_limit_without_slot(run: RunSummary) -> str:
-    """Return the limit of a run's job if the run counts toward it but has no slot, or ""."""
-    if run.status.state == "PENDING" or run.spec.is_inline:
-        return ""
-    has_slot = any(slot.startswith("job/") for slot in run.status.slots)
-    return "" if has_slot else f"job/{run.spec.job}"
+def limits_without_slot(run: RunSummary) -> list[str]:
+    """Return the limits of a run's job and namespace toward which it counts without a slot."""
+    spec, status = run.spec, run.status
+    if status.state == "PENDING":
+        return []
+    limits = [] if spec.is_inline else [f"job/{spec.job}"]
+    if not spec.is_workflow and (namespace := namespace_of(spec.job)):
+        limits.append(QUOTA_LIMIT + namespace)
+    return [limit for limit in limits if limit not in map(limit_of_slot, status.slots)]
 
 
 def job_name_of(job: Entry[int]) -> str:

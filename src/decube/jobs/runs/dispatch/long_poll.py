@@ -9,8 +9,11 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
+from decube.jobs.runs.dispatch.matching import matcher
+from decube.model.namespace_grants import GRANT_PREFIX
+
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Collection, Mapping
 
 
 class LongPoll:
@@ -21,6 +24,7 @@ class LongPoll:
 
     def __init__(self, labels: Mapping[str, str], session: str, free: int) -> None:
         self.labels = labels
+        self.can_take = matcher(labels)
         self.session = session
         self.free = free
         self.woken = asyncio.Event()
@@ -83,16 +87,18 @@ class LongPolls:
         others = len(self._woken) - (poll in self._woken)
         return -(-runs // (others + 1))
 
-    def wake(self, labels: Iterable[tuple[str, str]], *, is_short: bool = False) -> bool:
+    def wake(self, labels: Collection[tuple[str, str]], *, is_short: bool = False) -> bool:
         """Wake the long poll of one executor with a run's labels. Return whether there is one."""
         if is_short and self._latest is not None:
             poll, capacity = self._latest
-            if capacity and poll in self._woken and _executor_has_labels(poll, labels):
+            if capacity and poll in self._woken and poll.can_take(labels):
                 self._latest = poll, capacity - 1
                 return True
-        candidates = (self._idle_by_label.get(label, {}) for label in labels)
+        # An executor for all namespaces has the label of none.
+        indexed = (label for label in labels if not label[0].startswith(GRANT_PREFIX))
+        candidates = (self._idle_by_label.get(label, {}) for label in indexed)
         for poll in min(candidates, key=len, default=self._idle):
-            if _executor_has_labels(poll, labels):
+            if poll.can_take(labels):
                 self._mark_busy(poll)
                 self._woken.add(poll)
                 poll.woken.set()
@@ -104,7 +110,3 @@ class LongPolls:
         """Wake an executor's long poll, because one of its runs must be stopped."""
         if (poll := self._newest.get(session)) is not None:
             poll.woken.set()
-
-
-def _executor_has_labels(poll: LongPoll, labels: Iterable[tuple[str, str]]) -> bool:
-    return all(poll.labels.get(name) == value for name, value in labels)

@@ -8,16 +8,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.jobs.namespaces import GRANT_PREFIX, namespace_of
+from decube.jobs.namespaces import namespace_of
 from decube.jobs.protocol import (
     FILES_FEATURE,
     IDENTITY_FEATURE,
     OUTPUTS_FEATURE,
     SECRET_FILES_FEATURE,
 )
+from decube.model.namespace_grants import EVERYTHING, GRANT_PREFIX, serves, without_grants
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
     from decube.jobs.runs.dispatch.summary import RunSpecSummary
     from decube.jobs.runs.types import RunSpec
@@ -25,6 +26,8 @@ if TYPE_CHECKING:
 
 _NAME_KEY: Final = " name"
 _FEATURE_PREFIX: Final = " feature "
+_TEAMS_ONLY_KEY: Final = " teams only"
+_ALL_KEY: Final = GRANT_PREFIX + EVERYTHING
 
 
 def required_features(
@@ -61,6 +64,31 @@ def grant_for(job: str) -> dict[str, str]:
     return {GRANT_PREFIX + namespace: "true"} if (namespace := namespace_of(job)) else {}
 
 
+def global_jobs_exclusion(labels: Mapping[str, str]) -> dict[str, str]:
+    """Return the label that an executor offers if it serves no global jobs."""
+    return {} if serves(labels, "") else {_TEAMS_ONLY_KEY: ""}
+
+
+def matcher(offered: Mapping[str, str]) -> Callable[[Collection[tuple[str, str]]], bool]:
+    """Return the test whether an executor can take a run that requires some labels."""
+    has_all = set(offered.items()).issuperset
+    if offered.get(_ALL_KEY) == "true":
+        return lambda required: (
+            has_all(required)
+            or has_all(label for label in required if not label[0].startswith(GRANT_PREFIX))
+        )
+    if _TEAMS_ONLY_KEY in offered:
+        return lambda required: (
+            has_all(required) and any(key.startswith(GRANT_PREFIX) for key, _ in required)
+        )
+    return has_all
+
+
+def is_match(required: Mapping[str, str], offered: Mapping[str, str]) -> bool:
+    """Return whether an executor can take a run that requires some labels."""
+    return matcher(offered)(required.items())
+
+
 def no_executor_reason(
     required: Mapping[str, str], executors: Mapping[str, Mapping[str, str]]
 ) -> str:
@@ -68,19 +96,16 @@ def no_executor_reason(
     if (name := required.get(_NAME_KEY)) and name not in executors:
         return f"executor {name} is not connected"
     candidates = [executors[name]] if name else list(executors.values())
-    if any(required.items() <= offered.items() for offered in candidates):
+    if any(is_match(required, offered) for offered in candidates):
         return ""
-    if not candidates:
+    grants = [key.removeprefix(GRANT_PREFIX) for key in required if key.startswith(GRANT_PREFIX)]
+    if not candidates and not grants:
         return "no executor is connected: start one with `decube executor start`"
-    for key in (key for key in required if key.startswith(GRANT_PREFIX)):
-        candidates = [offered for offered in candidates if offered.get(key) == "true"]
+    for namespace in grants or [""]:
+        candidates = [offered for offered in candidates if serves(offered, namespace)]
         if not candidates:
-            return (
-                f"no connected executor serves the namespace {key.removeprefix(GRANT_PREFIX)}: an "
-                f"administrator grants it with `decube access tokens create --executor NAME "
-                f"--label {key}=true`"
-            )
-    labels = {key: value for key, value in required.items() if not key.startswith(" ")}
+            return _not_served_reason(namespace)
+    labels = {key: value for key, value in without_grants(required).items() if key[:1] != " "}
     if not any(labels.items() <= offered.items() for offered in candidates):
         missing = ", ".join(f"{key}={value}" for key, value in sorted(labels.items()))
         subject = f"executor {name} lacks" if name else "no connected executor has"
@@ -90,3 +115,12 @@ def no_executor_reason(
     )
     subject = f"executor {name} does not support" if name else "no matching executor supports"
     return f"{subject} {features}: upgrade it, or use another runtime"
+
+
+def _not_served_reason(namespace: str) -> str:
+    if not namespace:
+        return "the connected executors serve only namespaces: start one for global jobs"
+    return (
+        f"no connected executor serves the namespace {namespace}: an administrator adds one with "
+        f"`decube access tokens create --executor NAME --namespace {namespace}`"
+    )

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from decube.jobs.runs.dispatch.matching import labels_required_by
+from decube.model.namespace_content import ACTIVE_RUNS, JOB_BYTES
 from decube.model.timestamps import rfc3339, rfc3339_micro
 
 if TYPE_CHECKING:
@@ -47,6 +48,10 @@ def _full_limit_reason(limit: str, size: int) -> str:
         return f"an earlier run of schedule {name} is unfinished"
     if kind == "workflow":
         return "another step of its workflow holds the same concurrency limit"
+    if kind == "quota":
+        return f"the namespace {name} has the {size} active runs of its quota {ACTIVE_RUNS} already"
+    if kind == "storage":
+        return f"the namespace {name} has used up its quota {JOB_BYTES}"
     if kind == "job":
         return f"job {name} has its max_running of {size} already"
     return f"jobs with the label {name} have their max_running_by_label of {size} already"

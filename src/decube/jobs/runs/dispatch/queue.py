@@ -13,11 +13,19 @@ from collections import Counter
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.jobs.namespaces import namespace_of
 from decube.jobs.runs.dispatch.fair_queue import FairQueue, QueuePosition, RunConstraints
-from decube.jobs.runs.dispatch.limits import job_limit_without_slot, job_name_of, limit_of_slot
+from decube.jobs.runs.dispatch.limits import (
+    QUOTA_LIMIT,
+    STORAGE_LIMIT,
+    job_name_of,
+    limit_of_slot,
+    limits_without_slot,
+)
 from decube.jobs.runs.dispatch.long_poll import LongPoll, LongPolls
 from decube.jobs.runs.dispatch.matching import labels_required_by
 from decube.jobs.runs.storage import RUNS
+from decube.jobs.types import PRIORITY_DEFAULT
 from decube.kit.errors import Compacted
 from decube.kit.tasks import cooperative_batches, wait_at_most
 from decube.model.timestamps import rfc3339_micro
@@ -26,6 +34,7 @@ from decube.reconcile.informer import list_and_watch
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
+    from decube.jobs.quotas import JobQuota
     from decube.jobs.runs.dispatch.limits import CurrentLimits
     from decube.jobs.runs.dispatch.summary import RunSummary
     from decube.kit.clock import Clock
@@ -130,6 +139,10 @@ class RunQueue:
         """Return whether a concurrency limit is reached, so that no further run may start."""
         return self._taken[limit] >= size
 
+    def active_runs(self, namespace: str) -> int:
+        """Return how many runs of a namespace count toward its quota."""
+        return self._taken[QUOTA_LIMIT + namespace]
+
     async def wait_until_finished(self, run_id: str) -> None:
         """Wait until a run has left the cache of unfinished runs."""
         if self.runs.get(run_key(run_id)) is not None:
@@ -173,6 +186,12 @@ class RunQueue:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._watch_runs())
             tasks.create_task(list_and_watch(self.limits.jobs, self._apply_job_changes))
+            quotas = self.limits.quotas.cache
+            tasks.create_task(
+                list_and_watch(
+                    quotas, self._apply_quota_changes, before_list=self._requeue_all_teams
+                )
+            )
             tasks.create_task(self._requeue_runs_of_changed_jobs())
             tasks.create_task(self._requeue_delayed_runs())
             tasks.create_task(self._unreserve_blocked_claims())
@@ -188,6 +207,7 @@ class RunQueue:
         loads = 0
         while True:
             await self.limits.jobs.wait_until_loaded()
+            await self.limits.quotas.cache.wait_until_loaded()
             await self.runs.wait_until_loaded()
             await self.wait_until_requeued()
             # Writes that have overflowed the cache's history could do so again between batches.
@@ -216,8 +236,27 @@ class RunQueue:
                 self._is_requeued.clear()
                 self._job_changed.set()
 
+    def _apply_quota_changes(self, changes: Iterable[EntryChange[JobQuota]]) -> None:
+        for change in changes if self._pending else ():
+            old, new = (entry and (entry.view.runs_max, entry.view.is_full) for entry in change)
+            if old != new and (quota := change[0] or change[1]):
+                self._requeue_team_runs(self.runs.select("namespace", quota.view.namespace))
+
+    def _requeue_all_teams(self) -> None:
+        """Requeue after a reload of the quotas, which does not show those that were deleted."""
+        self._requeue_team_runs(self.runs.entries() if self._pending else ())
+
+    def _requeue_team_runs(self, entries: Iterable[Entry[RunSummary]]) -> None:
+        for job in {entry.view.spec.job for entry in entries}:
+            if namespace := namespace_of(job):
+                self._changed_jobs.add(job)
+                self._pending.unpark(QUOTA_LIMIT + namespace)
+                self._pending.unpark(STORAGE_LIMIT + namespace)
+                self._is_requeued.clear()
+                self._job_changed.set()
+
     async def _requeue_runs_of_changed_jobs(self) -> None:
-        """Requeue the runs of jobs whose `max_running` has changed, keeping their order."""
+        """Requeue the runs of jobs whose limits have changed, keeping their order."""
         try:
             while await self._job_changed.wait():
                 await self._is_rebuilt.wait()
@@ -268,7 +307,7 @@ class RunQueue:
         for entry, delta in ((old, -1), (new, 1)):
             if entry is not None and entry.view.status.state in ("ASSIGNED", "RUNNING"):
                 self._sessions[entry.view.status.session] += delta
-            if entry is not None and (limit := job_limit_without_slot(entry.view)):
+            for limit in () if entry is None else limits_without_slot(entry.view):
                 self._taken[limit] += delta
                 self._pending.unpark(limit)
         if new is None:
@@ -300,6 +339,10 @@ class RunQueue:
         labels = tuple(sorted(required.items()))
         constraints = RunConstraints(labels, tuple(sorted(self.limits.of(entry).items())))
         position = QueuePosition(constraints, spec.priority, spec.user)
+        if namespace := namespace_of(spec.job):
+            # A team takes its turns as one user, and its priorities only order its own runs.
+            own = constraints._replace(rank=-spec.priority)
+            position = QueuePosition(own, PRIORITY_DEFAULT, f"namespace {namespace}")
         self._pending.add(run_id, position, is_first=is_first or status.attempt > 0)
         self._polls.wake(labels, is_short=self._short_streaks[spec.job] >= _SHORT_STREAK_MIN)
 

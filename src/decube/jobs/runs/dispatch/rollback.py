@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 from msgspec.structs import replace
 
-from decube.jobs.runs.dispatch.matching import grant_for, required_labels
+from decube.jobs.runs.dispatch.matching import grant_for, is_match, required_labels
 from decube.jobs.runs.dispatch.queue import RunClaim, RunQueue
 from decube.jobs.runs.dispatch.sessions import offered_labels
 from decube.jobs.runs.ids import created_at, validate_run_id
@@ -107,7 +107,7 @@ class RollbackReconciler:
             run = runs.get(Name(entry.run))
             return not isinstance(run, Run) or _may_have(executor, run, entry.attempt)
 
-        offered = offered_labels(executor).items()
+        offered = offered_labels(executor)
 
         return replace(
             registration,
@@ -116,7 +116,7 @@ class RollbackReconciler:
             jobs={
                 run: job
                 for run, job in registration.jobs.items()
-                if grant_for(job).items() <= offered
+                if is_match(grant_for(job), offered)
             },
         )
 
@@ -181,4 +181,4 @@ def _may_have(executor: Executor, run: Run, attempt: int) -> bool:
     if status.executor and attempt == status.attempt:
         return status.executor == executor.metadata.name
     required = required_labels(spec.task.requires, spec.executor, ()) | grant_for(spec.job)
-    return not spec.is_workflow and required.items() <= offered_labels(executor).items()
+    return not spec.is_workflow and is_match(required, offered_labels(executor))

@@ -20,12 +20,17 @@ import structlog
 from msgspec.structs import replace
 
 from decube.jobs.protocol import SESSION_OVER, Registration, Runtime
-from decube.jobs.runs.dispatch.matching import no_executor_reason, required_labels
+from decube.jobs.runs.dispatch.matching import (
+    global_jobs_exclusion,
+    no_executor_reason,
+    required_labels,
+)
 from decube.jobs.runs.pause import MigrationPause
 from decube.jobs.runs.revisions import UPGRADED_SERVER_LABEL
 from decube.kit.errors import AlreadyExists, Conflict, Corrupt, DecubeError, Invalid, NotFound
 from decube.model.labels import validate_labels
 from decube.model.metadata import ObjectMeta, Resource
+from decube.model.namespace_grants import without_grants
 from decube.objects.cache import Cache
 from decube.objects.codec import Codec
 from decube.objects.kind import Kind
@@ -81,6 +86,7 @@ def offered_labels(executor: Executor) -> dict[str, str]:
     """Return the labels by which runs select an executor."""
     metadata = executor.metadata
     labels = {**metadata.labels, UPGRADED_SERVER_LABEL: "true"}
+    labels |= global_jobs_exclusion(labels)
     return required_labels(labels, metadata.name, executor.spec.features)
 
 
@@ -247,7 +253,7 @@ class ExecutorSessions:
             relabeled = await self._objects.update("", name, change)
         except NotFound as error:
             raise session_over(name) from error
-        if lost := sorted(executor.metadata.labels.keys() - labels.keys()):
+        if lost := sorted(without_grants(executor.metadata.labels).keys() - labels.keys()):
             _log.warning(
                 "an executor lost labels that only a token can grant", executor=name, labels=lost
             )

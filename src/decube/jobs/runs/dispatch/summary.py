@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.jobs.namespaces import namespace_of
 from decube.jobs.runs.history import IN_DOUBT
 from decube.jobs.runs.types import State
 from decube.jobs.types import PRIORITY_DEFAULT
@@ -86,6 +87,12 @@ def schedules_of(summary: RunSummary) -> Iterator[str]:
 def jobs_of(summary: RunSummary) -> Iterator[str]:
     """Index a run by its job's name."""
     yield summary.spec.job
+
+
+def namespaces_of(summary: RunSummary) -> Iterator[str]:
+    """Index a team's run by its namespace."""
+    if namespace := namespace_of(summary.spec.job):
+        yield namespace
 
 
 def blocked_jobs_of(summary: RunSummary) -> Iterator[str]:

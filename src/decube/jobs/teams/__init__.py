@@ -1,0 +1,1 @@
+"""What the orchestrator asks of jobs about a namespace: its usage, and its deletion."""

@@ -1,0 +1,29 @@
+"""Where the store keeps the definitions of a namespace. A new kind of teams is added here."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from decube.jobs.definitions.secret_sources.shared import SHARED_SECRETS
+from decube.jobs.definitions.secrets import JOB_SECRETS
+from decube.jobs.definitions.service import JOBS
+from decube.jobs.notifications.failures import FAILURES_PREFIX
+from decube.jobs.schedules.types import SCHEDULES
+from decube.jobs.triggers.types import DELIVERIES_PREFIX, TRIGGERS
+from decube.store.types import KeyRange
+
+_KINDS: Final = (SCHEDULES, TRIGGERS, JOBS, JOB_SECRETS, SHARED_SECRETS)
+
+
+def definition_ranges(namespace: str) -> list[KeyRange]:
+    """Return the keys of a namespace's jobs, secrets, schedules and triggers."""
+    return [KeyRange.prefix(f"{kind.root}{namespace}/".encode()) for kind in _KINDS]
+
+
+def record_ranges(namespace: str) -> list[KeyRange]:
+    """Return the ranges with the keys `NAMESPACE/NAME/ID` of records about triggers and jobs.
+
+    They also have the keys `NAME/ID` of a global object that is called like the namespace.
+    """
+    prefixes = (DELIVERIES_PREFIX, FAILURES_PREFIX)
+    return [KeyRange.prefix(prefix + f"{namespace}/".encode()) for prefix in prefixes]

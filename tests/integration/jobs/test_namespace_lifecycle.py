@@ -1,0 +1,123 @@
+"""The quotas of a namespace for jobs, and its deletion."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.jobs.shared_cluster import SharedCluster, shared_cluster
+from tests.support.waiting import wait_until
+
+from decube.kit.errors import NotFound
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+FILE_PARAMETER = {"name": "input", "type": "file"}
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SharedCluster]:
+    with shared_cluster(tmp_path_factory.mktemp("lifecycle")) as running:
+        yield running
+
+
+def usage_of(cluster: SharedCluster, namespace: str, resource: str) -> str:
+    quota = json.loads(cluster.cli("get", "resourcequota", "team", "-n", namespace, "-o", "json"))
+    return str(quota["status"]["used"][f"decube.io/{resource}"])
+
+
+def test_excess_runs_wait_and_workflows_need_no_room_of_their_own(cluster: SharedCluster) -> None:
+    cluster.cli("teams", "apply", "busy", "--active-runs", "1")
+    cluster.start_executor("--namespace", "busy")
+    cluster.publish("busy/blocks", "sleep 600")
+    step = {"command": ["true"]}
+    cluster.publish("busy/inner", steps=[{"name": "a", **step}, {"name": "b", **step}])
+    cluster.publish("busy/outer", steps=[{"name": "a", "job": "inner"}, {"name": "b", **step}])
+    cluster.cli("jobs", "run", "busy/outer", "--wait")
+
+    first, second = (cluster.cli("jobs", "run", "busy/blocks") for _ in range(2))
+    cluster.wait_for(first, "RUNNING")
+    assert cluster.run(second)["state"] == "PENDING"
+    assert "quota decube.io/active-runs" in cluster.run(second)["reason"]
+    cluster.cli("teams", "apply", "busy", "--active-runs", "2")
+    cluster.wait_for(second, "RUNNING")
+    wait_until(lambda: usage_of(cluster, "busy", "active-runs") == "2", "the status has the usage")
+
+
+def test_stored_bytes_are_limited(cluster: SharedCluster, tmp_path: Path) -> None:
+    cluster.cli("teams", "apply", "full", "--job-bytes", "100Ki", "--active-runs", "1")
+    cluster.start_executor("--namespace", "full")
+    script = f"yes | head -c 500000; until [ -e {cluster.directory}/go ]; do sleep 0.05; done"
+    cluster.publish("full/talks", script, env_vars={"args": [FILE_PARAMETER]})
+    (tmp_path / "large").write_bytes(bytes(200_000))
+    upload = ("--upload", f"input={tmp_path / 'large'}")
+    assert "decube.io/job-bytes" in cluster.cli("jobs", "run", "full/talks", *upload, is_ok=False)
+
+    first = cluster.cli("jobs", "run", "full/talks")
+    cluster.wait_for(first, "RUNNING")
+    second = cluster.cli("jobs", "run", "full/talks")
+    wait_until(lambda: "job-bytes" in cluster.run(second)["reason"], "the quota is used up")
+    assert len(cluster.cli("jobs", "logs", first)) < 110_000
+    assert "would exceed its quota" in cluster.publish("full/more", "true", is_ok=False)
+    (cluster.directory / "go").touch()
+    cluster.wait_for(first, "SUCCEEDED")
+    assert cluster.run(second)["state"] == "PENDING"
+    cluster.cli("teams", "apply", "full", "--job-bytes", "1Mi")
+    cluster.wait_for(second, "SUCCEEDED")
+
+
+def stored_files_with(cluster: SharedCluster, text: str) -> list[Path]:
+    files = (cluster.node.directory / "data").glob("job-*/*/*")
+    return [file for file in files if file.is_file() and text.encode() in file.read_bytes()]
+
+
+def test_a_new_namespace_inherits_nothing_even_after_a_crash(
+    cluster: SharedCluster, tmp_path: Path
+) -> None:
+    assert "does not exist" in cluster.publish("old/job", "true", is_ok=False)
+    for name in ("old", "old-2"):
+        cluster.cli("teams", "apply", name)
+        cluster.start_executor("--namespace", name)
+    shared_token = cluster.token("both", "--namespace", "old", "--namespace", "old-2")
+    variables = {"secrets": [{"name": "KEY"}], "args": [FILE_PARAMETER]}
+    script = "echo of-the-old-team | tee $DECUBE_RESULTS/file"
+    cluster.publish("old/job", script, env_vars=variables, results=["file"])
+    cluster.cli("jobs", "secrets", "set", "old/job", "KEY", typed="secret-value")
+    cluster.cli("jobs", "shared-secrets", "set", "old/token", typed="secret-value")
+    cluster.cli("jobs", "schedule", "create", "old/nightly", "job", "--cron", "0 3 * * *")
+    cluster.cli("jobs", "triggers", "create", "old/hook", "job")
+    cluster.publish("old-2/job", "echo of-the-neighbour")
+    (tmp_path / "input").write_text("input of-the-old-team")
+    finished = cluster.cli("jobs", "run", "old/job", "--upload", f"input={tmp_path / 'input'}")
+    kept = cluster.cli("jobs", "run", "old-2/job")
+    # It takes its time to stop, so that the deletion is under way when the server is killed.
+    slow = f"trap '' TERM; until [ -e {cluster.directory}/end ]; do sleep 0.05; done"
+    cluster.publish("old/slow", steps=[{"name": "a", "command": ["sh", "-c", f"echo up; {slow}"]}])
+    active = cluster.cli("jobs", "run", "old/slow")
+    wait_until(lambda: "up" in cluster.cli("jobs", "logs", active), "the step runs")
+    wait_until(lambda: len(stored_files_with(cluster, "of-the-old-team")) == 3, "all is stored")
+    wait_until(lambda: stored_files_with(cluster, "of-the-neighbour"), "the other log is stored")
+
+    cluster.cli("delete", "namespace", "old", "--no-wait")
+    assert "being deleted" in cluster.publish("old/late", "true", is_ok=False)
+    wait_until(lambda: "runs.decube" in cluster.cli("get", "ns", "old", "-o", "json"), "it waits")
+    cluster.node.kill()
+    (cluster.directory / "end").touch()
+    cluster.node.ensure_started()
+    wait_until(lambda: "old " not in cluster.cli("get", "namespaces"), "the namespace is gone")
+
+    cluster.cli("teams", "apply", "old")
+    for command in ("list", "runs", "schedule list", "triggers list", "shared-secrets list"):
+        assert cluster.cli("jobs", *command.split(), "-n", "old", "-o", "name") == ""
+    for run in (finished, active):
+        with pytest.raises(NotFound):
+            cluster.run(run)
+    assert not stored_files_with(cluster, "of-the-old-team")
+    assert cluster.cli("jobs", "logs", kept) == "of-the-neighbour"
+    tokens = json.loads(cluster.cli("access", "tokens", "list", "-o", "json"))["tokens"]
+    assert 'namespace.decube.io/old"' not in json.dumps(tokens)
+    (shared,) = (token for token in tokens if token["id"] in shared_token)
+    assert shared["labels"] == {"namespace.decube.io/old-2": "true"}
