@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from prometheus_client import CollectorRegistry
@@ -261,7 +262,7 @@ def parts(*, optional: bool = False) -> tuple[Part, ...]:
                 data_directory=Path(directory),
                 metrics=metrics,
                 guard=control,
-                keyring=_NOTHING,
+                keyring=cast("Any", SimpleNamespace(identity=_NOTHING)),
                 kubernetes_secrets=_NOTHING,
                 is_leader=_NOTHING,
             )

@@ -192,6 +192,8 @@ SAMPLES = {
     "jobs secrets set": "jobs secrets set a KEY -f {job}",
     "jobs secrets list": "jobs secrets list a",
     "jobs secrets remove": "jobs secrets remove a KEY",
+    "jobs shared-secrets set": "jobs shared-secrets set a -f {job}",
+    "jobs shared-secrets remove": "jobs shared-secrets remove a",
     "jobs run": "jobs run a",
     "jobs status": "jobs status 1851234567890123456",
     "jobs cancel": "jobs cancel 1851234567890123456",

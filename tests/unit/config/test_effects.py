@@ -18,6 +18,7 @@ EXIT_CODES = "integration/daemon/test_exit_codes.py"
 SETTINGS = "integration/daemon/test_settings.py"
 SECURED = "integration/access/test_secured_server.py"
 SHARED_STORE = "integration/daemon/test_shared_store.py"
+VAULT = "integration/programs/test_vault_secrets.py"
 OUTAGES = "integration/store_remote/test_outages.py"
 REMOTE_TLS = (
     "integration/store_remote/test_tls.py::"
@@ -189,6 +190,17 @@ KEY_TESTS = {
     "test_a_cluster_is_shown_once_with_its_members_also_after_a_failure",
     "api.rest.max_body_bytes": LIMITS_OF_REST,
     "api.rest.max_connections": LIMITS_OF_REST,
+    **dict.fromkeys(
+        (f"jobs.vault.{name}" for name in ("address", "ca_file", "token_file", "global_paths")),
+        f"{VAULT}::test_a_run_gets_the_current_values_or_fails_with_the_cause",
+    ),
+    **dict.fromkeys(
+        ("jobs.vault.role_id", "jobs.vault.secret_id_file"),
+        f"{VAULT}::test_an_approle_logs_in_again_and_tls_is_verified",
+    ),
+    "jobs.vault.namespace": "unit/jobs/definitions/test_vault.py::test_a_redirect_is_not_followed",
+    "jobs.vault.namespace_paths": "integration/jobs/test_secret_sources.py::"
+    "test_a_reference_cannot_leave_the_namespace",
     "jobs.notifications.use_proxy": "unit/jobs/notifications/test_settings.py::"
     "test_webhooks_use_the_proxy_only_on_request",
     "api.rest.idle_timeout": f"{SETTINGS}::test_an_idle_connection_to_rest_is_closed",

@@ -21,7 +21,7 @@ GROUPS: Final = {
         (
             *("access", "clusters", "executors", "jobs", "keys", "leases", "metrics", "nodeinfo"),
             *("replication", "runs", "schedules", "signedtokens", "snapshots", "tokens"),
-            *("alarms", "compactions", "problems", "triggers"),
+            *("alarms", "compactions", "problems", "sharedsecrets", "triggers", "vaultsecrets"),
         ),
         "decube",
     ),

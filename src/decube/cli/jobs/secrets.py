@@ -128,7 +128,7 @@ def rotate(*, server: Server = Server(), output: Output = "table") -> None:
     """Encrypt everything again, with the first key in the server's key file.
 
     This includes the secret parameters of schedules and runs. It can be repeated.
-    `decube manual job-secrets#replace-the-key` describes how to replace the key.
+    The manual's page job-secrets describes how to replace the key.
 
     For example:
 

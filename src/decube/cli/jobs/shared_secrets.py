@@ -42,7 +42,7 @@ def set_secret(
     """Create a shared secret, or replace its value. A job uses it with `shared: NAME`.
 
     The value is read as by `decube jobs secrets set`. Only the jobs of the same
-    namespace can use it; see `decube manual job-secrets`.
+    namespace can use it.
 
     For example:
 

@@ -47,27 +47,31 @@ def _find_in_events(text: str, events: Iterator[Any]) -> Iterator[LostText]:
     lines = _LINE_BREAK.split(text.removeprefix("\ufeff") + "\n")
     unused: dict[str, LostText] = {}
     defined: set[str] = set()
-    for event in events:
+    for event in filter(_is_node, events):
+        anchor, line = event.anchor or "", event.start_mark.line + 1
         if isinstance(event, yaml.AliasEvent):
-            unused.pop(event.anchor, None)
-            if event.anchor not in defined:
-                yield LostText(event.start_mark.line + 1, "begins with *, which is an alias")
-        elif isinstance(event, yaml.NodeEvent) and event.anchor is not None:
-            defined.add(event.anchor)
+            unused.pop(anchor, None)
+            if anchor not in defined:
+                yield LostText(line, "begins with *, which is an alias")
+        elif anchor:
+            defined.add(anchor)
             if isinstance(event, yaml.ScalarEvent):
-                line, has_value = event.start_mark.line + 1, bool(event.value or event.style)
-                unused[event.anchor] = LostText(
-                    line, "begins with &, which is an anchor", has_value
-                )
+                has_value = bool(event.value or event.style)
+                unused[anchor] = LostText(line, "begins with &, which is an anchor", has_value)
         if isinstance(event, yaml.ScalarEvent):
             yield from _find_in_scalar(event, lines)
     yield from unused.values()
 
 
+def _is_node(event: object) -> bool:
+    return isinstance(event, yaml.NodeEvent)
+
+
 def _find_in_scalar(event: Any, lines: list[str]) -> Iterator[LostText]:  # noqa: ANN401 - an event
     line, end = event.start_mark.line + 1, event.end_mark
     if event.tag not in _KNOWN_TAGS:
-        yield LostText(line, "begins with !, which is a tag")
+        is_binary = event.tag == f"{TAG}binary"  # a manifest beside a job can have that
+        yield LostText(line, "begins with !, which is a tag", may_be_meant=is_binary)
     elif event.style in ("|", ">") and not event.value:
         yield LostText(line, f"begins with {event.style}, which opens a block", may_be_meant=True)
     elif not event.style and end and _ATTACHED_COMMENT.match(lines[end.line], end.column):
