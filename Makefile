@@ -43,7 +43,7 @@ export UV_COMPILE_BYTECODE := 1
 
 .PHONY: help dev up build wheel dist check test test-integration test-bare test-compat test-slow bench fmt proto \
   peers venv clean web-tools runtime-validation store-under-test kine redis programs etcd-3.4 promtool \
-  conformance conformance-programs test-programs \
+  conformance conformance-programs test-programs client-wheel \
   kubernetes newer-python debian-root debian-kernel firewalls containerd-versions nfs-tools
 
 help: ## list these commands
@@ -62,6 +62,10 @@ build: $(VENV)/.built-$(PROFILE) ## build the command .venv/bin/decube; for work
 wheel: $(VENV)/.build-tools ## build a wheel into dist/
 	@rm -f dist/decube-*.whl
 	PATH="$(abspath $(BIN)):$$PATH" $(BIN)/python tools/build_backend.py dist
+
+client-wheel: $(VENV)/.build-tools ## build decube-client, the pure Python wheel for laptops, into dist/
+	@rm -f dist/decube_client-*.whl
+	$(BIN)/python -m tools.dist.client_wheel dist
 
 dist: $(VENV)/.build-tools ## build a self-contained archive and a .deb into dist/; for arm64: ARCH=aarch64
 	@rm -f dist/decube[-_]*.{deb,gz,md,tar,whl}

@@ -12,6 +12,8 @@ def product_version() -> str:
     """Return the installed version, from the name of the package's `.dist-info` directory."""
     # `importlib.metadata` would take more time than opening a store, and a megabyte of memory.
     for directory in sys.path:
-        for installed in Path(directory).glob("decube-*.dist-info"):
-            return installed.stem.removeprefix("decube-")
+        for installed in Path(directory).glob("decube*-*.dist-info"):
+            name, _, version = installed.stem.partition("-")
+            if name in ("decube", "decube_client"):
+                return version
     return "unknown"
