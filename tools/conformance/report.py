@@ -29,8 +29,8 @@ for {settings}. The nodes pull from the lab's mirror
 a server and two nodes with real containers; those that need a cluster for themselves get a second
 one. A spec that is skipped counts as not passed. The images are stand-ins, built from Kubernetes'
 source and Debian's packages: [the lab](../internals/conformance-lab.md) describes them, and how to
-run single specs. This is not a certification by the CNCF. [Limits](limits.md) lists the differences
-from Kubernetes that remain.
+run single specs. This is not a certification by the CNCF. Some
+[differences from Kubernetes](kubernetes-differences.md) remain.
 
 | area | specs | passed |
 |---|--:|--:|

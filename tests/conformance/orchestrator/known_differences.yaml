@@ -1,5 +1,6 @@
 # What `test_parity.py` and `tools/addons` tolerate: reasons, each with regular expressions for the lines
-# `KIND: request: difference` that the test reports. `docs/reference/limits.md` lists these for users.
+# `KIND: request: difference` that the test reports. `docs/reference/kubernetes-differences.md` lists
+# these for users.
 DeCube follows a newer release than the real server:
 - '^discovery: .*: \.body\.(mutatingadmissionpolic|clustertrustbundles|podcertificate|devicetaint|csinodes/status)'
 - '^ResourceClaimTemplate: .*\.exactly\.capacity: real "ABSENT"'

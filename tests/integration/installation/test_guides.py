@@ -61,7 +61,7 @@ def hint_without_systemd(shell: RootShell, arguments: str) -> str:
     return on_one_line(hint)
 
 
-def test_the_guide_on_installing(lab: Lab, download: Release, tmp_path: Path) -> None:
+def test_the_guides_on_installing(lab: Lab, download: Release, tmp_path: Path) -> None:
     first, second, third = (RootShell(lab.add(), download.archive) for _ in range(3))
     with Guide("install.md", tmp_path) as guide:
         banner = guide.run("tar -xf", first)
@@ -71,7 +71,9 @@ def test_the_guide_on_installing(lab: Lab, download: Release, tmp_path: Path) ->
         second.run("tar -xf decube-*.tar.gz")
         guide.run("sudo ./decube-*/bin/decube join", second)
         assert ready_nodes(first.machine) == {first.machine.name, second.machine.name}
+    token = guide.placeholders["TOKEN"]
 
+    with Guide("installation.md", tmp_path) as guide:
         first.run(f"echo '{NAMESPACE}' | decube apply -f -; decube snapshots create")
         first.run("mkdir -p /srv/backups; cp -r /var/lib/decube/snapshots /srv/backups")
         keep, purge = guide.commands("sudo decube uninstall")
@@ -88,7 +90,7 @@ def test_the_guide_on_installing(lab: Lab, download: Release, tmp_path: Path) ->
         hint = hint_without_systemd(third, "install")
         assert on_one_line(f"{server} {executor}") in hint
         address = first.machine.address
-        join = f"join {address} --token {guide.placeholders['TOKEN']} --as"
+        join = f"join {address} --token {token} --as"
         assert f"decube agent --server {address} " in hint_without_systemd(third, f"{join} node")
         assert "decube executor start " in hint_without_systemd(third, f"{join} executor")
         assert "docs/operate/three-machines.md" in hint_without_systemd(third, f"{join} server")

@@ -45,6 +45,7 @@ _EXIT: Final = re.compile(r"<exit (\d+)>\n\Z")
 _CONTROL: Final = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|\r")
 _READY_LINES: Final = {
     r"decube up\b": r'"ready"',
+    r"decube dev --simulated$": "Stop: Ctrl-C",
     r"decube simulate nodes\b": "nodes are ready",
     r"decube executor start\b": "connected",
     r"decube port-forward\b": "Forwarding from",
