@@ -1,9 +1,9 @@
 # Settings for a first server on this machine: decube up --config config/config.yaml
 #
 # Only programs on this machine can connect. Before you listen on other interfaces, turn on TLS:
-# docs/operate/tls.md. deploy/config/config.yaml is an example for a service.
+# `decube manual tls`. deploy/config/config.yaml is an example for a service.
 #
-# Omitted keys have their defaults, which docs/reference/configuration.md describes. Each key is also a
+# Omitted keys have their defaults, see `decube manual configuration`. Each key is also a
 # variable: node.data_dir is DECUBE_NODE_DATA_DIR. `decube config show --config FILE` prints all values.
 node:
   id: "node-1"

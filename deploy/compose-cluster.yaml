@@ -4,7 +4,7 @@
 #     docker compose -f deploy/compose-cluster.yaml up --build --wait
 #
 # Only this machine can connect to the published ports, because REST and gRPC have no TLS. etcd requires a certificate, see
-# docs/operate/three-machines.md.
+# `decube manual three-machines`.
 name: decube-cluster
 
 x-node: &node

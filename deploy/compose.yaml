@@ -29,7 +29,7 @@ x-node: &node
 x-environment: &environment
   DECUBE_REPLICATION_LISTEN_ADDRESS: 0.0.0.0:2380
   DECUBE_REPLICATION_TOKEN: ${DECUBE_REPLICATION_TOKEN:?set it to a secret, the same for all nodes}
-  # Secrets of jobs need it, the same for all nodes: docs/operate/cluster-secret.md.
+  # Secrets of jobs need it, the same for all nodes: `decube manual cluster-secret`.
   DECUBE_CLUSTER_SECRET: ${DECUBE_CLUSTER_SECRET:-}
 
 services:

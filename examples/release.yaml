@@ -1,5 +1,5 @@
 # A workflow: build once, approve, deploy to five machines two at a time, and roll back if one fails.
-# docs/start/workflows.md runs it. The application is a text file, so that it needs only a shell.
+# `decube manual workflows` runs it. The application is a text file, so that it needs only a shell.
 name: release
 description: Builds a version, and deploys it to the web machines after an approval
 env_vars:

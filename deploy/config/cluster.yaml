@@ -1,9 +1,9 @@
-# One file for all machines of an etcd cluster. docs/operate/cluster.md explains it.
+# One file for all machines of an etcd cluster. `decube manual cluster` explains it.
 apiVersion: decube/v1
 requiredClusterSize: 3
 dataDir: /var/lib/decube-cluster
 
-# The machines: the same list everywhere. Other ways to find them: docs/operate/cluster-discovery.md
+# The machines: the same list everywhere. Other ways to find them: `decube manual cluster-discovery`
 discovery:
   initialPeers: [10.0.0.1, 10.0.0.2, 10.0.0.3]
 

@@ -1,5 +1,5 @@
 # One DeCube on three machines. Copy this file unchanged to /etc/decube/config.yaml on each of them,
-# with etcd 3.4 to 3.7 and its etcdutl on PATH. docs/operate/three-machines.md describes the steps.
+# with etcd 3.4 to 3.7 and its etcdutl on PATH. `decube manual three-machines` describes the steps.
 store:
   backend: cluster
 

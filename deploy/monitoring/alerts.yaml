@@ -1,4 +1,4 @@
-# Alerts of DeCube, for `rule_files` of Prometheus. docs/operate/deploy.md has an action for each.
+# Alerts of DeCube, for `rule_files` of Prometheus. `decube manual deploy` has an action for each.
 groups:
   - name: decube
     rules:

@@ -37,7 +37,7 @@ PARTS: Final = {
     "access": "access keyring tls etcd_users",
     "etcd": "differential etcd_bugs etcd_files etcdctl gateway coordination conformance/kubernetes "
     "conformance/leases conformance/metrics conformance/watches clients crowd hostile programs",
-    "cli": "cli client dev doctor",
+    "cli": "cli client dev doctor manual",
     "daemon": "daemon config kit system support ports soak bench_page",
     "store": "store store_embedded store_remote store_tikv crash robustness objects",
     "rest": "rest grpc serving api model services",

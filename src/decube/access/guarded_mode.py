@@ -90,7 +90,7 @@ ACCEPTS: Final = "local_token"
 """In the details of an error: the owner's commands then send their token."""
 _HINT: Final = (
     "run this as the owner of the server on its machine, or use a token of "
-    "`decube access tokens create`: see docs/operate/access.md"
+    "`decube access tokens create`: see `decube manual access`"
 )
 
 

@@ -150,6 +150,7 @@ _COMMANDS: Final = {
         ),
     },
     "This program": {
+        "manual": ("manual.commands", "Read and search the manual."),
         "completion": ("completion", "Print or install shell completion."),
         "version": ("server.version", "Print the version."),
     },
@@ -181,7 +182,8 @@ For example:
     decube jobs run backup --wait    run a job, and show its output
     decube status                    check all parts of the server
 
-`decube COMMAND --help` explains a command, with examples.
+`decube COMMAND --help` explains a command, with examples. `decube manual` has
+the guides.
 """
 
 

@@ -41,7 +41,7 @@ FLAGS: Final = frozenset(
         *("--ignore-daemonsets", "--delete-emptydir-data", "--ignore-later"),
         *("--follow", "--previous", "-p", "--timestamps", "--prefix", "--all-containers"),
         *("--all-pods", "--stdin", "-i", "--tty", "-t", "-it", "-ti"),
-        *("--status", "--dependents", "--exact"),
+        *("--status", "--dependents", "--exact", "--open", "--url"),
     }
 )
 """The boolean options of the commands below. All other options take a value."""
@@ -155,7 +155,15 @@ def completion_candidates(words: Sequence[str]) -> Iterator[tuple[str, str]]:
     line = CommandLine.parse(words)
     if line.arguments and line.arguments[0] in OBJECT_COMMANDS:
         yield from _object_candidates(line)
-        return
+    elif line.arguments == ["manual"] and not line.option:
+        from decube.cli.manual.commands import name_candidates
+
+        yield from name_candidates(line.current)
+    else:
+        yield from _rest_candidates(line)
+
+
+def _rest_candidates(line: CommandLine) -> Iterator[tuple[str, str]]:
     if line.option == "--namespace":
         namespaces = {pod["namespace"] for pod in _list_rest_objects(line.client(), PODS, "*")}
         yield from ((name, "") for name in sorted(namespaces) if name.startswith(line.current))

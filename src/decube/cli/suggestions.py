@@ -21,6 +21,7 @@ _SYNONYMS: Final = {
     **dict.fromkeys(("trigger", "triggers", "webhook", "webhooks"), "jobs triggers"),
     **dict.fromkeys(("workflow", "workflows", "pipeline", "pipelines"), "jobs"),
     **dict.fromkeys(("token", "tokens"), "access tokens"),
+    **dict.fromkeys(("docs", "doc", "man", "guide"), "manual"),
     "backup": "snapshots create",
     "restore": "snapshots restore",
     "runs": "jobs runs",

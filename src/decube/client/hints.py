@@ -11,4 +11,4 @@ HINTS_BY_REASON: Final = {
 }
 """By the `reason` in an error's details. They take precedence over the hint of its class."""
 NO_TLS_WARNING: Final = "the token travels without encryption: others on the network can read it"
-NO_TLS_HINT: Final = "docs/operate/tls.md describes TLS"
+NO_TLS_HINT: Final = "`decube manual tls` describes TLS"

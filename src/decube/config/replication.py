@@ -64,8 +64,8 @@ def describe_unused_peers(peers: Sequence[Address]) -> tuple[str, str]:
     )
     remedy = (
         "set replication.role to primary on the server whose data you keep and to standby on the "
-        "others (docs/operate/replication.md), or use store.backend cluster "
-        "(docs/operate/three-machines.md); for a single server, remove node.peer_addresses"
+        "others (`decube manual replication`), or use store.backend cluster "
+        "(`decube manual three-machines`); for a single server, remove node.peer_addresses"
     )
     return problem, remedy
 

@@ -62,7 +62,7 @@ def collect_config_warnings(
         warnings.append(ConfigWarning(text, {"setting": "api.rest.cors_origins"}))
     if settings.access.insecure_open_routes:
         text = "every client of this server can take over its Kubernetes cluster and its jobs"
-        hint = "give scripts a token, and remove the setting: see docs/operate/access.md"
+        hint = "give scripts a token, and remove the setting: see `decube manual access`"
         warnings.append(
             ConfigWarning(text, {"setting": "access.insecure_open_routes", "hint": hint})
         )
@@ -82,7 +82,7 @@ def _warn_unauthenticated_etcd(settings: Settings) -> Iterator[ConfigWarning]:
     requires_certificates = requires_client_certificates(settings, "etcd")
     if not (requires_certificates or store.cert_file or store.username):
         text = "every client that reaches etcd can take over the Kubernetes cluster"
-        hint = "let etcd require client certificates: see docs/operate/tls.md"
+        hint = "let etcd require client certificates: see `decube manual tls`"
         yield ConfigWarning(text, {"setting": "store.backend", "hint": hint})
 
 
@@ -154,7 +154,7 @@ def _warn_exposed_listeners(
     if unencrypted:
         text = "tokens of users travel between machines without encryption"
         yield ConfigWarning(
-            text, {"listeners": unencrypted, "hint": "docs/operate/tls.md describes TLS"}
+            text, {"listeners": unencrypted, "hint": "`decube manual tls` describes TLS"}
         )
 
 

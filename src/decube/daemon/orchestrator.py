@@ -308,7 +308,7 @@ def _read_mube_nodes() -> NodeHeartbeatConfig | None:
     if (config := read_node_heartbeat_config(os.environ)) is not None:
         _log.warning(
             "without access control, every client can list Mube's nodes and send their heartbeats",
-            hint="see docs/migrate/mube.md",
+            hint="see `decube manual mube`",
         )
     return config
 

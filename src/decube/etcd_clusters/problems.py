@@ -30,7 +30,7 @@ def find_cluster_problems(cluster: KnownCluster) -> Iterator[Problem]:
     if status.reason in (RESTORE_REASON, REJOIN_REASON):
         yield error(reason="Restoring", message=status.reason, next_step=_DETAILS)
     elif not status.healthy:
-        step = f"start the other servers; {_DETAILS}, and docs/operate/cluster.md what else to do"
+        step = f"start the other servers; {_DETAILS}, and `decube manual cluster` what else to do"
         yield error(
             reason="Unhealthy",
             message=f"the store accepts no writes: {status.reason}",

@@ -93,7 +93,7 @@ def test_the_guides_on_installing(lab: Lab, download: Release, tmp_path: Path) -
         join = f"join {address} --token {token} --as"
         assert f"decube agent --server {address} " in hint_without_systemd(third, f"{join} node")
         assert "decube executor start " in hint_without_systemd(third, f"{join} executor")
-        assert "docs/operate/three-machines.md" in hint_without_systemd(third, f"{join} server")
+        assert "decube manual three-machines" in hint_without_systemd(third, f"{join} server")
         third.start(server)
         wait_for(third.machine, "decube health")
         third.start(executor)

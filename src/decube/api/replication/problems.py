@@ -17,7 +17,7 @@ _problem: Final = partial(
     Problem,
     kind="Replica",
     resource="replication",
-    next_step="`decube replication status` shows all peers; see docs/operate/replication.md",
+    next_step="`decube replication status` shows all peers; see `decube manual replication`",
 )
 
 

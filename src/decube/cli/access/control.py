@@ -82,7 +82,7 @@ def _print_next_steps(address: str, file: Path) -> None:
                             decube access grant edit --user bob
   Go back:                  decube access off
   If all tokens are lost:   decube access recover, on the server's machine
-  What it protects:         docs/operate/access.md, also about the etcd port""",
+  What it protects:         `decube manual access`, also about the etcd port""",
     )
 
 

@@ -13,7 +13,7 @@ from decube.kit.text import decode
 
 _RUN: Final = "let your service manager run this as root, and restart it when it exits:\n    "
 _WITHOUT_SYSTEMD: Final = {
-    "server": "docs/operate/three-machines.md sets up servers for any service manager",
+    "server": "`decube manual three-machines` sets up servers for any service manager",
     "node": _RUN + "decube agent --server {address} --token TOKEN",
     "executor": _RUN + "decube executor start --user nobody --server URL --token-file FILE\n"
     "  `decube access tokens create --executor NAME` on a server creates that token",

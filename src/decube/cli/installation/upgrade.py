@@ -171,6 +171,6 @@ def _print_outcome(upgrade: "Upgrade", output: str, **further_fields: object) ->
     if upgrade.kept_data:
         report(
             "a snapshot was restored: the writes of the newer release are not in the store",
-            f"its data is in {upgrade.kept_data}; docs/operate/upgrade.md shows how to read it",
+            f"its data is in {upgrade.kept_data}; `decube manual upgrade` shows how to read it",
         )
     return 0 if is_fine else _NOT_UPGRADED

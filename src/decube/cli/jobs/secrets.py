@@ -108,7 +108,7 @@ def rotate(*, server: Server = Server(), output: Output = "table") -> None:
     """Encrypt everything again, with the first key in the server's key file.
 
     This includes the secret parameters of schedules and runs. It can be repeated.
-    docs/start/jobs.md describes how to replace the key.
+    `decube manual jobs` describes how to replace the key.
 
     For example:
 

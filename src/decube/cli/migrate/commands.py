@@ -56,7 +56,7 @@ def migrate(
     Keys get new revisions: release locks and end elections before the switch.
 
     After an interruption, the same command continues. A guide is in
-    docs/migrate/from-etcd.md.
+    `decube manual from-etcd`.
 
     For example:
 

@@ -100,7 +100,7 @@ def _warn_about_long_revision_gap(below: int) -> None:
             f"warning: the revision of the target {describe_revision_gap(below)}",
             "to avoid that, start the target at the source's revision, or add --without-revision "
             "and restart all clients after the switch: "
-            "see docs/migrate/from-etcd.md#a-high-revision",
+            "see `decube manual from-etcd#a-high-revision`",
         )
 
 

@@ -146,7 +146,7 @@ def rotate(
     if settings.cluster.secret or (runs_etcd_member(settings) and settings.cluster.secret_file):
         raise Invalid(
             "this secret changes in the settings of all servers, with cluster.previous_secret",
-            hint="docs/operate/cluster-secret.md has the steps",
+            hint="`decube manual cluster-secret` has the steps",
         )
     sources = _secret_sources(settings)
     _read_cluster_secrets(sources)

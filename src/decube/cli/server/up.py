@@ -48,9 +48,9 @@ def up(
     """Start a server and run it until SIGTERM or Ctrl-C.
 
     Settings come from the defaults, the file, the environment (DECUBE_...) and
-    these options. Later sources win: see docs/reference/configuration.md. With port 0 the
+    these options. Later sources win: see `decube manual configuration`. With port 0 the
     system chooses a port; node.json in the data directory has the addresses.
-    Exit codes: docs/reference/exit-codes.md.
+    Exit codes: `decube manual exit-codes`.
 
     For example:
 

@@ -117,7 +117,7 @@ def _warn_about_lower_revision(target: int, snapshot: int) -> None:
             "and controllers will miss changes, and fencing tokens will fall",
             "before a server uses it, raise its revision with `etcdutl snapshot restore "
             f"--bump-revision {snapshot + _REVISION_MARGIN} --mark-compacted`, or restart them "
-            "all: see docs/operate/backup.md",
+            "all: see `decube manual backup`",
         )
 
 

@@ -12,7 +12,7 @@ from decube.kit.durations import Duration, parse_duration
 
 
 class ClusterSettings(Section, frozen=True, kw_only=True):
-    """The cluster secret, and the backend `cluster`. See docs/operate/cluster-secret.md."""
+    """The cluster secret, and the backend `cluster`. See `decube manual cluster-secret`."""
 
     own_address: Annotated[
         str,

@@ -35,7 +35,7 @@ class SecurityListeners(Section, frozen=True, kw_only=True):
 
 
 class SecuritySettings(Section, frozen=True, kw_only=True):
-    """TLS: one certificate for all listeners, or one for each. See docs/operate/tls.md."""
+    """TLS: one certificate for all listeners, or one for each. See `decube manual tls`."""
 
     tls_enabled: Annotated[
         bool, Meta(description="Whether all listeners use TLS (1.2 and above).")

@@ -170,7 +170,7 @@ def _reject_embedded_data(settings: Settings, directory: Path) -> None:
         "cluster does not read",
         ExitCode.DATA_DIRECTORY_IN_USE,
         hint="start with store.backend embedded, and copy the data with `etcdctl snapshot save` "
-        "and `etcdutl snapshot restore`, as docs/operate/three-machines.md describes",
+        "and `etcdutl snapshot restore`, as `decube manual three-machines` describes",
     )
 
 

@@ -172,6 +172,6 @@ def _to_start_failure(error: DecubeError, directory: Path) -> DecubeError:
         return StartFailure(
             f"the data was written by a newer version: {error.message}",
             ExitCode.NEWER_FORMAT,
-            hint="install that version again; docs/operate/upgrade.md describes the way back",
+            hint="install that version again; `decube manual upgrade` describes the way back",
         )
     return error

@@ -35,7 +35,7 @@ _REJECTED: Final = (
 )
 _EMPTIED_STEP: Final = (
     "restore a backup from before that time: "
-    "see docs/operate/backup.md#etcd-was-emptied-or-restored;"
+    "see `decube manual backup#etcd-was-emptied-or-restored`;"
     " if it was intended, restart this server"
 )
 _RESTORED_STEP: Final = (

@@ -69,7 +69,7 @@ def check_configuration(target: Target) -> Iterator[Result]:
         return
     # Only a running server knows this, and a guess would be a false alarm.
     is_on = target.api is None or target.api.client().call("GET", "/api/v1/access/user")["is_on"]
-    remedy = "change the setting if this is not intended; see docs/reference/configuration.md"
+    remedy = "change the setting if this is not intended; see `decube manual configuration`"
     warnings = collect_config_warnings(target.loaded, is_access_controlled=is_on)
     yield from ok_unless(
         (Result("warning", str(warning), remedy) for warning in warnings), "the settings are valid"
@@ -266,7 +266,7 @@ def check_upgrade(target: Target) -> Iterator[Result]:
     for directory in sorted(target.layout.server_data.glob(f"{KEPT_DATA_PREFIX}*")):
         message = f"a rollback has left writes in {directory} that are not in the store"
         yield Result(
-            "warning", message, "read them as docs/operate/upgrade.md shows, and delete it"
+            "warning", message, "read them as `decube manual upgrade` shows, and delete it"
         )
 
 

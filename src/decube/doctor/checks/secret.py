@@ -26,7 +26,7 @@ KEYRING_PROBLEM: Final = "the keyring is not usable"
 """How the health of a server begins whose secret does not match the store."""
 _COPY_REMEDY: Final = (
     "copy the output of `decube cluster-secret show --all` from a healthy server into that file; "
-    "see docs/operate/cluster-secret.md"
+    "see `decube manual cluster-secret`"
 )
 
 

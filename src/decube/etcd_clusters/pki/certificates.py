@@ -44,7 +44,7 @@ _DERIVED_CA: Final = "DeCube cluster"
 ROLES: Final[tuple[Role, ...]] = ("server", "peer", "client")
 CA_VALIDITY: Final = timedelta(days=3650)
 LEAF_VALIDITY: Final = timedelta(days=365)
-REPLACE_CA: Final = "replace the CA as in docs/operate/cluster.md"
+REPLACE_CA: Final = "replace the CA as in `decube manual cluster`"
 
 
 class CertificateFiles(NamedTuple):

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from decube.installation.layout import Installation, Layout
 
 _STAGING: Final = f"unpacking{PARTIAL}"
-_BY_HAND: Final = "docs/operate/upgrade.md has the steps for other installations"
+_BY_HAND: Final = "`decube manual upgrade` has the steps for other installations"
 
 
 @dataclass(frozen=True, kw_only=True)

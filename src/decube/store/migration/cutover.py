@@ -158,7 +158,7 @@ async def finish_migration(
     if result is not None and result.different:
         raise Conflict(
             f"the target differs from the source at the switch: {format_keys(result.different)}",
-            hint="the source still has everything; docs/migrate/from-etcd.md has the way back",
+            hint="the source still has everything; `decube manual from-etcd` has the way back",
         )
     await context.target.remove_record()
     if late.lost:

@@ -111,7 +111,7 @@ async def _check_administrator_if_needed(context: MigrationContext) -> None:
         raise Denied(
             f"the source has {content}, which the target accepts only from an administrator",
             hint="give --to-cert and --to-key of the group system:masters, whose CA is the target's"
-            " security.ca_file: see docs/migrate/from-etcd.md#jobs-and-access-control",
+            " security.ca_file: see `decube manual from-etcd#jobs-and-access-control`",
         ) from error
 
 

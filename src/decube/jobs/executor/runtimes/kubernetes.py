@@ -72,7 +72,7 @@ class KubernetesBackend:
         except Denied as error:
             raise Unavailable(
                 f"the cluster rejects this executor: {error.message}",
-                hint="it needs the rights in docs/operate/executors.md",
+                hint="it needs the rights in `decube manual executors`",
             ) from error
         except DecubeError as error:
             raise Unavailable(error.message, hint="check --kubeconfig and --context") from error

@@ -1,0 +1,1 @@
+"""The manual as the product carries it: its pages, their search, and the built site."""
