@@ -128,7 +128,8 @@ def test_the_guides_on_operating_three_machines(
     assert selected_release(first.machine) == newer.id
     upgrade.run("sudo decube upgrade --rollback", first)
     assert selected_release(first.machine) == download.id
-    assert "bob" in upgrade.run("decube access tokens list", first)
+    review = Guide("upgrade-from-a9347073.md", tmp_path)
+    assert "bob" in review.run("decube access tokens list", first)
 
     machines[1].cut_power()
     guide.placeholders["m2"] = machines[1].name

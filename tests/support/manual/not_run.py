@@ -72,9 +72,9 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "sudo /opt/decube/releases/NEWER": "it needs a release with a newer format of the data",
         "/opt/decube/bin/decube replication": "it is for standbys that were installed manually",
         "docker compose": _NO_DOCKER,
-        "decube access": _INSTALLED,
         "": "run by tests/integration/packaging/test_upgrade.py",
     },
+    "upgrade-from-a9347073.md": {"decube access": _INSTALLED},
 }
 
 
