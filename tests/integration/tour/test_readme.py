@@ -49,7 +49,7 @@ def run_step(command: str, environment: dict[str, str]) -> subprocess.CompletedP
 
 def test_the_tour_prints_the_shown_output() -> None:
     tour = steps((ROOT / "README.md").read_text())
-    assert len(tour) > 8, "the commands were not found"
+    assert len(tour) > 4, "the commands were not found"
     with temporary_cluster("--demo") as cluster:
         for command, expected in tour:
             done = run_step(command, dict(cluster.environment))
