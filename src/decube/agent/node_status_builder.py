@@ -16,7 +16,7 @@ from decube.agent.host_stats import (
     read_meminfo,
 )
 from decube.agent.options import PODS_MAX_DEFAULT, SystemReserved
-from decube.containers.image_import import ARCHITECTURES
+from decube.kit.architecture import cpu_architecture
 from decube.kit.version import product_version
 from decube.kube.nodes import KUBELET_PORT, pressure_conditions, well_known_node_labels
 from decube.kube.quantities import Quantity, canonical_quantity
@@ -53,7 +53,7 @@ class NodeStatusBuilder(NamedTuple):
 
     def labels(self) -> dict[str, str]:
         """Return the well-known labels that the kubelet sets."""
-        return well_known_node_labels(self.name, _cpu_architecture())
+        return well_known_node_labels(self.name, cpu_architecture())
 
     def capacity(self) -> dict[str, str]:
         """Return `status.capacity`."""
@@ -130,7 +130,7 @@ class NodeStatusBuilder(NamedTuple):
             "kubeletVersion": kubelet_version(product_version()),
             "kubeProxyVersion": GIT_VERSION,
             "operatingSystem": "linux",
-            "architecture": _cpu_architecture(),
+            "architecture": cpu_architecture(),
         }
         if swap_bytes := read_meminfo().get("SwapTotal"):
             info["swap"] = {"capacity": swap_bytes}
@@ -148,10 +148,6 @@ def _address(kind: str, ip: str) -> NodeAddress:
 
 def _format_bytes_as_quantity(count: int) -> str:
     return str(Quantity(count * 10**9, "binary"))
-
-
-def _cpu_architecture() -> str:
-    return ARCHITECTURES.get(platform.machine(), platform.machine())
 
 
 def _read_file_or_empty(file: str) -> str:

@@ -57,6 +57,7 @@ from decube.apiserver.identity.token_key import KEYS_PATH, TokenSigningKey
 from decube.apiserver.openapi.handler import openapi_v3_response
 from decube.apiserver.streaming.handler import AGENTS_PATH, STREAMING_SUBRESOURCES, PodStreamHandler
 from decube.apiserver.tables.convertor import partial_object_metadata
+from decube.kit.architecture import cpu_architecture
 from decube.kit.cohorts import next_stage
 from decube.kit.durations import parse_duration
 from decube.kit.errors import DecubeError
@@ -93,7 +94,7 @@ VERSION: Final = {
     "minor": "37",
     "gitVersion": GIT_VERSION,
     "decubeVersion": product_version(),
-    "platform": "linux/amd64",
+    "platform": f"linux/{cpu_architecture()}",
     # Strictly typed clients, such as the Python one, require these fields.
     "gitCommit": "",
     "gitTreeState": "",

@@ -6,21 +6,19 @@ import asyncio
 import hashlib
 import io
 import json
-import platform
 import tarfile
 import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.containers.image_names import validated_full_name
+from decube.kit.architecture import cpu_architecture
 from decube.kit.process.subprocesses import run_program
 from decube.kit.release import running_release
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-ARCHITECTURES: Final = {"x86_64": "amd64", "aarch64": "arm64"}
-"""The OCI architecture for each value of `uname -m`."""
 _SHELL: Final = "/bin/sh"
 _OCI_MEDIA_TYPE_PREFIX: Final = "application/vnd.oci.image."
 _EXECUTABLE_MODE: Final = 0o755
@@ -44,11 +42,9 @@ async def import_image(socket: Path, archive: bytes) -> None:
 
 async def import_directory(socket: Path, directory: Path, name: str) -> None:
     """Import a directory as an image whose command is `/bin/sh`. Raises `DecubeError`."""
-    full, machine = validated_full_name(name), platform.machine()
+    full = validated_full_name(name)
     layer = await asyncio.to_thread(directory_archive, directory)
-    await import_image(
-        socket, image_archive(full, layer, ARCHITECTURES.get(machine, machine), [_SHELL])
-    )
+    await import_image(socket, image_archive(full, layer, cpu_architecture(), [_SHELL]))
 
 
 def image_archive(name: str, layer: bytes, architecture: str, command: Sequence[str] = ()) -> bytes:

@@ -6,14 +6,14 @@ kernel reaps orphans when it is PID 1 of a pod, and then blocks in `ppoll` forev
 
 from __future__ import annotations
 
-import platform
 import re
 import struct
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import structlog
 
-from decube.containers.image_import import ARCHITECTURES, image_archive, import_image, tar_archive
+from decube.containers.image_import import image_archive, import_image, tar_archive
+from decube.kit.architecture import cpu_architecture
 from decube.kit.errors import DecubeError
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ def missing_sandbox_image(message: str) -> str:
 
 async def import_pause_image(socket: Path, name: str) -> bool:
     """Import the built-in pause image under `name`, and return whether that succeeded."""
-    if (architecture := ARCHITECTURES.get(platform.machine())) is None:
+    if (architecture := cpu_architecture()) not in _PROGRAMS:
         return False
     layer = tar_archive({"pause": _build_pause_elf(architecture)})
     try:

@@ -5,7 +5,6 @@ for `exec`, and their libraries. All keep their paths, so they find each other a
 """
 
 import os
-import platform
 import re
 import shutil
 import subprocess
@@ -14,7 +13,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from decube.containers.image_import import ARCHITECTURES, image_archive, tar_archive
+from decube.containers.image_import import image_archive, tar_archive
+from decube.kit.architecture import cpu_architecture
 from decube.kit.errors import Unavailable
 
 _IMPORTS: Final = "import os, signal, socket, socketserver, sys"
@@ -70,9 +70,8 @@ def build_demo_image(name: str) -> bytes:
     files[_APPLICATION_FILE.lstrip("/")] = _APPLICATION.encode()
     # Python finds its compiled modules by this directory, and warns if it does not exist.
     files[f"{_extension_directory(python)}/.keep".lstrip("/")] = b""
-    machine = platform.machine()
     command = (python, *_PYTHON_OPTIONS, _APPLICATION_FILE)
-    return image_archive(name, tar_archive(files), ARCHITECTURES.get(machine, machine), command)
+    return image_archive(name, tar_archive(files), cpu_architecture(), command)
 
 
 def _extension_directory(python: str) -> str:
