@@ -1,9 +1,9 @@
 """Adds the build time to a wheel's version, so that pip replaces an installed build by a newer one.
 
-    0.1.0.post20261219120000
+    0.2.0.post20261219120000
 
 It is the time of the commit, so that a commit always gives the same version. With changed files, or
-outside git, it is the time of the build.
+outside git, it is the time of the build. Only `make release` leaves it out.
 """
 
 from __future__ import annotations
@@ -42,10 +42,12 @@ def _git(*arguments: str) -> str | None:
     return done.stdout.strip()
 
 
-def stamp(wheel: Path, time: str, compression: int = zipfile.ZIP_DEFLATED) -> Path:
-    """Replace a wheel by the same one with the build time in its version."""
+def stamp(wheel: Path, time: str | None, compression: int = zipfile.ZIP_DEFLATED) -> Path:
+    """Replace a wheel by the same one with the build time in its version, or with no time."""
     distribution, version, tags = wheel.name.split("-", 2)
-    stamped = f"{version.partition('.post')[0]}.post{time}"
+    stamped = version.partition(".post")[0] + (f".post{time}" if time else "")
+    if stamped == version:
+        return wheel
     target = wheel.with_name(f"{distribution}-{stamped}-{tags}")
     old, new = (f"{distribution}-{each}.dist-info/" for each in (version, stamped))
     records = []

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import hashlib
+import itertools
 import json
 import os
 import re
-from typing import TYPE_CHECKING, Final, NamedTuple
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from tools.dist.architectures import ARCHITECTURES
+from tools.dist.components import Component, add_licence_texts, record_components
 from tools.dist.layers import CACHE, HERE, BuildError, ensure_layer, locked, run
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
-    from pathlib import Path
 
     from tools.dist.architectures import Architecture
 
@@ -25,7 +27,9 @@ _OUTDATED: Final = (
     "if Debian has replaced a package, run `python -m tools.dist --update-locks`, "
     "or set DEBIAN_MIRROR to an address of snapshot.debian.org"
 )
-LICENCE_BY_PACKAGE: Final = {
+_COMMON_LICENCES: Final = ("GPL-2", "GPL-3", "LGPL-2.1", "LGPL-3")
+"""Debian's copyright files only refer to them."""
+_RELEASE_LICENCES: Final = {
     "conntrack": "GPL-2.0-or-later",
     "iproute2": "GPL-2.0-only",
     "nftables": "GPL-2.0-only",
@@ -48,6 +52,21 @@ LICENCE_BY_PACKAGE: Final = {
     "libxtables12": "GPL-2.0-only",
     "zlib1g": "Zlib",
 }
+_IMAGE_LICENCES: Final = {
+    "busybox": "GPL-2.0-only",
+    "gcc-12-base": "GPL-3.0-or-later WITH GCC-exception-3.1",  # the notices of GCC's libraries
+    "libc6": "LGPL-2.1-or-later",
+    "libgcc-s1": "GPL-3.0-or-later WITH GCC-exception-3.1",
+    "libstdc++6": "GPL-3.0-or-later WITH GCC-exception-3.1",
+}
+LICENCE_BY_PACKAGE: Final = _RELEASE_LICENCES | _IMAGE_LICENCES
+
+PackageSet = Literal["debian", "image-base"]
+"""The packages in every release, or those that only its container image adds."""
+_NAMES: Final[dict[PackageSet, Iterable[str]]] = {
+    "debian": _RELEASE_LICENCES,
+    "image-base": _IMAGE_LICENCES,
+}
 
 
 class Package(NamedTuple):
@@ -60,16 +79,16 @@ class Package(NamedTuple):
     source_version: str
 
 
-def read_lock(architecture: Architecture) -> list[Package]:
+def read_lock(architecture: Architecture, name: PackageSet = "debian") -> list[Package]:
     """Return the pinned packages."""
-    return [Package(**fields) for fields in json.loads(_lock_file(architecture).read_text())]
+    return [Package(**fields) for fields in json.loads(_lock_file(architecture, name).read_text())]
 
 
-def ensure_unpacked(architecture: Architecture) -> Path:
+def ensure_unpacked(architecture: Architecture, name: PackageSet = "debian") -> Path:
     """Return a directory into which all pinned packages are unpacked."""
 
     def build(root: Path) -> None:
-        packages = read_lock(architecture)
+        packages = read_lock(architecture, name)
         _download(architecture, root, "download", *(f"{p.name}={p.version}" for p in packages))
         for package in packages:
             (file,) = root.glob(f"{package.name}_*.deb")
@@ -78,7 +97,22 @@ def ensure_unpacked(architecture: Architecture) -> Path:
             run("dpkg-deb", "--extract", file, root)
             file.unlink()
 
-    return ensure_layer(f"debian-{architecture.name}", [_lock_file(architecture)], build)
+    return ensure_layer(f"{name}-{architecture.name}", [_lock_file(architecture, name)], build)
+
+
+def record_packages(architecture: Architecture, name: PackageSet, layer: Path) -> None:
+    """Record the packages as components of a layer, with their notices."""
+    root = ensure_unpacked(architecture, name)
+    components = []
+    for package in read_lock(architecture, name):
+        source = f"https://snapshot.debian.org/package/{package.source}/{package.source_version}/"
+        licence = LICENCE_BY_PACKAGE[package.name]
+        components.append(Component(package.name, package.version, licence, source))
+        notice = root / "usr/share/doc" / package.name / "copyright"
+        add_licence_texts(layer, name, package.name, [notice])
+    common = (Path("/usr/share/common-licenses", text) for text in _COMMON_LICENCES)
+    add_licence_texts(layer, name, "common-licenses", common)
+    record_components(layer, name, components)
 
 
 def ensure_sources(architecture: Architecture, packages: Iterable[Package]) -> Path:
@@ -93,13 +127,13 @@ def ensure_sources(architecture: Architecture, packages: Iterable[Package]) -> P
 
 def update_locks() -> None:
     """Pin the current versions of the packages."""
-    for architecture in ARCHITECTURES.values():
+    for architecture, name in itertools.product(ARCHITECTURES.values(), _NAMES):
         with locked("apt"):
             options = _update_index(architecture)
-            listing = run("apt-cache", *options, "show", "--no-all-versions", *LICENCE_BY_PACKAGE)
+            listing = run("apt-cache", *options, "show", "--no-all-versions", *_NAMES[name])
         packages = sorted(map(_parse_package, listing.strip().split("\n\n")))
         lines = ",\n".join(f"  {json.dumps(package._asdict())}" for package in packages)
-        _lock_file(architecture).write_text(f"[\n{lines}\n]\n")
+        _lock_file(architecture, name).write_text(f"[\n{lines}\n]\n")
 
 
 def _parse_package(paragraph: str) -> Package:
@@ -139,5 +173,5 @@ def _update_index(architecture: Architecture) -> list[str]:
     return options
 
 
-def _lock_file(architecture: Architecture) -> Path:
-    return HERE / "locks" / f"debian-{architecture.name}.json"
+def _lock_file(architecture: Architecture, name: PackageSet) -> Path:
+    return HERE / "locks" / f"{name}-{architecture.name}.json"

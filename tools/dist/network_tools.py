@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from tools.dist import debian
-from tools.dist.components import Component, add_licence_texts, record_components
 from tools.dist.elf import find_needed_libraries
 from tools.dist.layers import HERE, copy_file, ensure_layer
 
@@ -19,8 +18,6 @@ if TYPE_CHECKING:
 
 _PROGRAMS: Final = ("usr/sbin/nft", "bin/ip", "sbin/bridge", "usr/sbin/conntrack")
 _SCRIPT: Final = HERE / "files" / "network-tool.sh"
-_COMMON_LICENCES: Final = ("GPL-2", "GPL-3", "LGPL-2.1", "LGPL-3")
-"""Debian's copyright files only refer to them."""
 
 
 def ensure_network_tools(architecture: Architecture) -> Path:
@@ -36,20 +33,7 @@ def ensure_network_tools(architecture: Architecture) -> Path:
         for name, library in find_needed_libraries(programs, directories).items():
             copy_file(library, layer / "lib" / name)
         (layer / "lib/ld.so").symlink_to(architecture.loader)
-        _record_packages(root, layer, debian.read_lock(architecture))
+        debian.record_packages(architecture, "debian", layer)
 
     inputs = (root.name, _SCRIPT, Path(__file__))
     return ensure_layer(f"network-tools-{architecture.name}", inputs, build)
-
-
-def _record_packages(root: Path, layer: Path, packages: list[debian.Package]) -> None:
-    components = []
-    for package in packages:
-        source = f"https://snapshot.debian.org/package/{package.source}/{package.source_version}/"
-        licence = debian.LICENCE_BY_PACKAGE[package.name]
-        components.append(Component(package.name, package.version, licence, source))
-        notice = root / "usr/share/doc" / package.name / "copyright"
-        add_licence_texts(layer, "debian", package.name, [notice])
-    common = (Path("/usr/share/common-licenses", name) for name in _COMMON_LICENCES)
-    add_licence_texts(layer, "debian", "common-licenses", common)
-    record_components(layer, "debian", components)

@@ -42,6 +42,8 @@ def write_notices(release: Release, output: Path) -> Path:
 def write_sources(release: Release, output: Path) -> Path:
     """Write the archive of the source packages that the GPL and LGPL ask for."""
     pinned = debian.read_lock(release.architecture)
+    if release.is_final:
+        pinned += debian.read_lock(release.architecture, "image-base")
     packages = (package for package in pinned if "GPL" in debian.LICENCE_BY_PACKAGE[package.name])
     archive = output / _sources_name(release)
     with tempfile.TemporaryDirectory(dir=release.directory.parent) as scratch:

@@ -42,21 +42,40 @@ _FILES: Final = {
 
 
 class Release(NamedTuple):
-    """An assembled release. `time` is that of `tools/wheel_version.py`."""
+    """An assembled release. `time` is that of `tools/wheel_version.py`.
+
+    A development build sorts after the final release of its version, and before the next one.
+    """
 
     directory: Path
     id: str
     architecture: Architecture
     time: str
+    is_final: bool = False
+
+    @property
+    def version(self) -> str:
+        """What the command and the wheel state."""
+        return VERSION if self.is_final else _development_version(self.time)
+
+    @property
+    def package_version(self) -> str:
+        """The version for dpkg and rpm."""
+        return VERSION if self.is_final else self.id.replace("-", "+", 1).replace("-", ".")
 
     @property
     def file_stem(self) -> str:
         """The start of the names of its published files."""
-        return f"decube-{self.id}-{self.architecture.name}"
+        return f"decube-{VERSION if self.is_final else self.id}-{self.architecture.name}"
 
 
 def assemble_release(
-    output: Path, architecture: Architecture, time: str, add_decube: Callable[[Path], None]
+    output: Path,
+    architecture: Architecture,
+    time: str,
+    add_decube: Callable[[Path], None],
+    *,
+    is_final: bool = False,
 ) -> Release:
     """Create `output/decube-ID`. `add_decube` puts DeCube itself into the new directory."""
     layers = [
@@ -75,16 +94,15 @@ def assemble_release(
         for layer in layers:
             link_tree(layer, tree)
         _add_bytecode(tree / interpreter.STANDARD_LIBRARY)
-        version = _wheel_version(time)
-        manifest = {"id": release_id, "version": version, "architecture": architecture.name}
+        release = Release(output / f"decube-{release_id}", release_id, architecture, time, is_final)
+        manifest = {"id": release_id, "version": release.version, "architecture": architecture.name}
         sizes = {str(file.relative_to(tree)): file.stat().st_size for file in regular_files(tree)}
         (tree / "release.json").write_text(
             json.dumps({**manifest, "sizes": sizes}, indent=2) + "\n"
         )
-        directory = output / f"decube-{release_id}"
-        shutil.rmtree(directory, ignore_errors=True)
-        tree.rename(directory)
-    return Release(directory, release_id, architecture, time)
+        shutil.rmtree(release.directory, ignore_errors=True)
+        tree.rename(release.directory)
+    return release
 
 
 def add_source_tree(tree: Path, source: Path, time: str) -> None:
@@ -93,13 +111,13 @@ def add_source_tree(tree: Path, source: Path, time: str) -> None:
         raise BuildError(f"{source} has no extension module: run `make build`")
     packages = tree / interpreter.SITE_PACKAGES
     shutil.copytree(source, packages / "decube", ignore=shutil.ignore_patterns("__pycache__"))
-    version = _wheel_version(time)
+    version = _development_version(time)
     about = packages / f"decube-{version}.dist-info" / "METADATA"
     about.parent.mkdir()
     about.write_text(f"Metadata-Version: 2.1\nName: decube\nVersion: {version}\n")
 
 
-def _wheel_version(time: str) -> str:
+def _development_version(time: str) -> str:
     return f"{VERSION}.post{time}"
 
 

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 def build_wheel(output: Path, architecture: Architecture, time: str) -> Path:
-    """Build the wheel into a directory, and return its path."""
+    """Build the wheel, with the time in its version, into a directory, and return its path."""
     programs = (Path(sys.executable).parent, ensure_zig().parent, os.environ["PATH"])
     variables = {
         "CARGO_TARGET_DIR": str(CACHE / "cargo"),  # another linker would invalidate `make build`
