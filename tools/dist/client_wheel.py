@@ -22,8 +22,10 @@ ROOT: Final = Path(__file__).resolve().parents[2]
 LIBRARIES: Final = ("cyclopts", "msgspec", "PyYAML", "rich", "structlog", "typing-extensions")
 """The dependencies that client commands need. Each has wheels for macOS and Windows."""
 
-_FILES: Final = ("**/*.py", "cli/**/*.yaml")
-"""Patterns below `src/decube`."""
+_LEFT_OUT: Final = re.compile(
+    r"__pycache__|\.(so|pyi)$|/py\.typed$"
+    r"|^decube/(kube/schema/openapi|serving/rest/static|web/libraries|web/pages)/(?!.*\.py$)"
+)
 _WHEEL: Final = "Wheel-Version: 1.0\nGenerator: decube\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
 _DESCRIPTION: Final = """The client commands of DeCube, a small cluster for containers and jobs.
 
@@ -52,8 +54,10 @@ def build_client_wheel(output: Path) -> Path:
 
 def _package_files() -> Iterator[tuple[str, bytes]]:
     source = ROOT / "src"
-    for file in sorted({file for pattern in _FILES for file in source.glob(f"decube/{pattern}")}):
-        yield file.relative_to(source).as_posix(), file.read_bytes()
+    for file in sorted(source.glob("decube/**/*")):
+        path = file.relative_to(source).as_posix()
+        if file.is_file() and not _LEFT_OUT.search(path):
+            yield path, file.read_bytes()
 
 
 def _metadata_files(project: dict[str, Any]) -> Iterator[tuple[str, bytes]]:

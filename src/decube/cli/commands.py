@@ -5,6 +5,7 @@ from typing import Final
 
 from cyclopts import App, CycloptsError
 
+from decube.cli.client_package import reject_server_command
 from decube.cli.command_list import app, create_app
 from decube.cli.parsing.child_process import Service
 from decube.cli.parsing.groups import split_command, subcommands
@@ -29,6 +30,7 @@ LEADING_OPTIONS: Final = (
 def run_command(arguments: Sequence[str]) -> int:
     """Parse and run a command; return its exit code. Raises `DecubeError`."""
     arguments = move_options_after_subcommand(arguments)
+    reject_server_command(arguments)
     reject_unknown_command(arguments)
     try:
         result = _parse_and_run(arguments)

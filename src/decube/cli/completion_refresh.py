@@ -28,6 +28,8 @@ _GENERATED: Final = {
 
 def refresh_completion_scripts() -> list[Path]:
     """Replace the outdated scripts that this user owns, and return them."""
+    if not hasattr(os, "geteuid"):
+        return []  # no earlier release ran on Windows
     replaced = []
     for shell, file in _script_locations():
         with suppress(OSError, ValueError):

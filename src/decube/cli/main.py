@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from itertools import takewhile
 from typing import TYPE_CHECKING, Final, NoReturn
 
+from decube.cli.client_package import is_client_package, missing_module_error, reject_server_command
 from decube.cli.terminal.errors import INTERRUPTED, PIPE_CLOSED, report_error
 from decube.kit.errors import NO_SPACE_ERRNOS, DecubeError, Exhausted
 from decube.kit.imports import block_import
@@ -42,7 +43,7 @@ def run(arguments: Sequence[str]) -> int:
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
     escape_unencodable_output()
     try:
-        code = _dispatch_command(expand_aliases(arguments))
+        code = _dispatch_available_command(expand_aliases(arguments))
         if sys.stdout is not None:
             sys.stdout.flush()
     except DecubeError as error:
@@ -98,6 +99,16 @@ def expand_aliases(arguments: Sequence[str]) -> Sequence[str]:
     return arguments
 
 
+def _dispatch_available_command(arguments: Sequence[str]) -> int:
+    reject_server_command(arguments)
+    try:
+        return _dispatch_command(arguments)
+    except ImportError as error:
+        if not is_client_package():
+            raise
+        raise missing_module_error() from error
+
+
 def _dispatch_command(arguments: Sequence[str]) -> int:  # noqa: PLR0911 - one for each command
     if arguments and arguments[0] == "up" and "--help" not in arguments:
         _import_msgspec()
@@ -144,7 +155,7 @@ def _dispatch_command(arguments: Sequence[str]) -> int:  # noqa: PLR0911 - one f
 def _parse_and_run(arguments: Sequence[str]) -> int:
     gc.set_threshold(_GC_THRESHOLD)
     may_be_service = list(takewhile(str.isalpha, arguments)) in (["agent"], ["executor", "start"])
-    if may_be_service and "cyclopts" not in sys.modules:
+    if may_be_service and "cyclopts" not in sys.modules and hasattr(os, "fork"):
         from decube.cli.parsing.child_process import parse_in_child_process
 
         if (service := parse_in_child_process(lambda: _parse_service(arguments))) is not None:

@@ -52,8 +52,10 @@ def read_token(file: Path) -> str:
     """Return the token in a file, "" if it cannot be read or contains something else."""
     if file.name not in (FILE_NAME, OWNER_TOKEN_FILE):
         return ""
+    if not hasattr(os, "O_NOFOLLOW"):
+        return ""  # no server runs on Windows
     try:
-        descriptor = os.open(file, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+        descriptor = os.open(file, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
     except (OSError, ValueError):
         return ""
     try:

@@ -19,7 +19,6 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import fcntl
 import json
 import os
 from pathlib import Path
@@ -175,6 +174,8 @@ class DataDirectory:
 
 def _lock_directory(directory: Path) -> int:
     """Lock the directory and return the file descriptor. Raises `OSError`, `StartFailure`."""
+    import fcntl  # noqa: PLC0415 - clients import this module, also on Windows
+
     path = directory / LOCK_FILE
     while True:
         lock = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)

@@ -59,7 +59,7 @@ def _write_atomically(
     owner: tuple[int, int] | None = None,
 ) -> None:
     partial = path.with_name(f"{path.name}.{secrets.token_hex(4)}{PARTIAL}")
-    descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
+    descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
     try:
         with os.fdopen(descriptor, "wb") as file:
             if owner is not None:
@@ -76,7 +76,9 @@ def _write_atomically(
 
 def sync_directory(directory: Path) -> None:
     """Make the renames in a directory durable. Raises `OSError`."""
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    if not hasattr(os, "O_DIRECTORY"):
+        return  # Windows cannot open a directory
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)
     finally:

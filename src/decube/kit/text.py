@@ -58,6 +58,8 @@ def escape_unencodable_output() -> None:
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors=_NAME)
+            if sys.platform == "win32":  # files and pipes would get a legacy code page
+                stream.reconfigure(encoding="utf-8", errors=_NAME)
 
 
 def _handle_encode_error(error: UnicodeError) -> tuple[str | bytes, int]:

@@ -21,7 +21,7 @@ from grpc_reflection.v1alpha.proto_reflection_descriptor_database import (
     ProtoReflectionDescriptorDatabase,
 )
 from grpc_status import rpc_status
-from packaging.requirements import Requirement
+from tests.support.client_package.environment import with_dependencies
 from tests.support.etcd.migration import contents, fill
 from tests.support.pb.cri.runtime_pb2_grpc import ImageServiceStub, RuntimeServiceStub
 from tests.support.tools import ROOT
@@ -30,17 +30,9 @@ from tests.support.waiting import WAIT_S_MAX
 from decube.pb.cri import runtime_pb2
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Callable, Iterator
 
 NAMESPACE_PACKAGES = ("google", "backports")
-
-
-def with_dependencies(requirements: Iterable[str]) -> Iterator[metadata.Distribution]:
-    for requirement in map(Requirement, requirements):
-        if requirement.marker is None or requirement.marker.evaluate({"extra": ""}):
-            distribution = metadata.distribution(requirement.name)
-            yield distribution
-            yield from with_dependencies(distribution.requires or ())
 
 
 @pytest.fixture(scope="module")

@@ -31,6 +31,7 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "age-keygen": "tests do not have the package age; DeCube does not need it",
         "decube snapshots create  ": "its `...` stands for the flags of the reader's own etcd",
     },
+    "client.md": {"": "it needs a laptop; see tests/integration/packaging/test_client_wheel.py"},
     "cluster.md": {
         "decube cluster certs init": "it is for three machines with systemd",
         "sudo": "it is for three machines with systemd",

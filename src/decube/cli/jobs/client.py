@@ -81,6 +81,8 @@ def client_settings() -> OctaviusSettings | None:
 
 def _is_owned_by_user(file: Path) -> bool:
     """Return whether the current user owns a file. A foreign one could name any server."""
+    if not hasattr(os, "geteuid"):  # Windows, where only the user's profile is private
+        return file.is_file() and file.resolve().is_relative_to(Path.home().resolve())
     try:
         return file.stat().st_uid == os.geteuid()
     except OSError:

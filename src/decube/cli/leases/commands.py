@@ -1,5 +1,6 @@
 """`decube leases`: named leases over the REST API, and commands that run under one."""
 
+import os
 from functools import partial
 from typing import Annotated, Final
 
@@ -14,7 +15,7 @@ from decube.cli.terminal.output import format_pairs
 from decube.cli.terminal.table import Columns
 from decube.client.routes import LEASES
 from decube.kit.durations import Duration
-from decube.kit.errors import Invalid
+from decube.kit.errors import Invalid, Unimplemented
 
 app = App(
     name="leases",
@@ -186,6 +187,11 @@ def run(
         raise Invalid("give the command to run, after --", field="command")
     if wait_timeout is not None and not wait:
         raise Invalid("give either --wait-timeout or --no-wait", field="wait_timeout")
+    if not hasattr(os, "killpg"):
+        raise Unimplemented(
+            "`decube leases run` needs process groups to stop a command whose lease is lost",
+            hint="on Windows, run it in WSL",
+        )
     # Other commands start faster without this import.
     from decube.cli.leases.supervisor import LeasedCommand, run_under_lease
 

@@ -30,8 +30,6 @@ if TYPE_CHECKING:
 
 app = App(name="migrate", version_flags=[])
 
-_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-
 
 @app.default
 def migrate(
@@ -103,7 +101,7 @@ async def _run_until_signal(
     work = asyncio.create_task(
         _run_migration(stores, options, printer, dry_run=dry_run), name="migrate"
     )
-    for signum in _SIGNALS:
+    for signum in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         asyncio.get_running_loop().add_signal_handler(signum, work.cancel)
     with suppress(asyncio.CancelledError):
         await work

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import sys
-import termios
 from contextlib import ExitStack
 from typing import Any, Final
 
@@ -78,6 +77,8 @@ class MigrationPrinter:
 
 
 async def _wait_for_enter(prompt: str) -> None:
+    import termios
+
     # An Enter from before must not confirm.
     termios.tcflush(sys.stdin.fileno(), termios.TCIFLUSH)
     sys.stderr.write(prompt)

@@ -35,6 +35,8 @@ def print_credential() -> int:
         relay = msgspec.json.decode(os.environ.get(VARIABLE, ""), type=RelayConfig)
     except ValueError as error:
         raise Invalid(f"the kubeconfig has no valid {VARIABLE}", hint=_HINT) from error
+    if not hasattr(os, "fork"):
+        raise Invalid("this system cannot run the relay of this kubeconfig", hint=_HINT)
     _ensure_relay(relay)
     status = {"expirationTimestamp": rfc3339(SystemClock().now() + _CREDENTIAL_TTL)}
     if relay.token:

@@ -1,5 +1,6 @@
 """`decube kubeconfig`: provides a kubeconfig for the current user."""
 
+import os
 import shlex
 import shutil
 import sys
@@ -103,7 +104,8 @@ def _can_fail_over(connection: Connection) -> bool:
     is_local = connection.owner_file is not None or connection.client.is_local
     is_reachable = is_local or not any(map(is_loopback_url, addresses))
     has_credentials = connection.owner_file is not None or bool(connection.client.token)
-    return len(addresses) > 1 and is_reachable and has_credentials
+    can_start_relay = hasattr(os, "fork")
+    return len(addresses) > 1 and is_reachable and has_credentials and can_start_relay
 
 
 def _failover_kubeconfig(connection: Connection) -> bytes:

@@ -1,7 +1,6 @@
 """`decube cluster-secret`: saves, shows and rotates the cluster secret in the files of a server."""
 
 import os
-import pwd
 import stat
 import sys
 from collections.abc import Iterator
@@ -208,6 +207,8 @@ def _as_owner_of(directory: Path) -> Iterator[None]:
     if os.geteuid() != 0 or owner.st_uid == 0:
         yield
         return
+    import pwd
+
     try:
         user = pwd.getpwuid(owner.st_uid)
         user_groups = os.getgrouplist(user.pw_name, user.pw_gid)

@@ -133,7 +133,7 @@ def _get_snapshot_status(client: RestClient, snapshot_id: str) -> dict[str, Any]
 
 def _open_private_file(file: Path) -> BinaryIO:
     """Open a file that only this user can read: a snapshot contains the whole store."""
-    descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
+    descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     return os.fdopen(descriptor, "wb")
 
 

@@ -29,7 +29,8 @@ def confirm(action: str, *, yes: bool) -> None:
     # Standard output can be a file.
     sys.stderr.write(f"This will {action}. Continue? [y/N] ")
     sys.stderr.flush()
-    _wait_for_input(stdin)
+    if hasattr(select, "poll"):  # on Windows, `select` takes only sockets
+        _wait_for_input(stdin)
     if stdin.readline().strip().lower() not in ("y", "yes"):
         raise Invalid("not confirmed: nothing was changed", field="yes")
 

@@ -24,8 +24,8 @@ def query_health(directory: Path, excluded: str) -> str:
     """Return the problem of the server on a data directory, or "". Raises `Unavailable`."""
     try:
         with (
-            socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as client,
             short_socket_path(directory / SOCKET_FILE) as address,
+            socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as client,
         ):
             client.settimeout(TIMEOUT_S)
             client.connect(address)

@@ -57,9 +57,10 @@ def _normalized_pem_path(path: Path | None) -> Iterator[Path | None]:
 @contextmanager
 def _as_file(content: bytes) -> Iterator[Path]:
     """Yield a path with this content, because Python's `ssl` reads keys only from files."""
-    from tempfile import NamedTemporaryFile  # noqa: PLC0415 - slow, and often not needed
+    from tempfile import TemporaryDirectory  # noqa: PLC0415 - slow, and often not needed
 
-    with NamedTemporaryFile() as temporary:
-        temporary.write(content)
-        temporary.flush()
-        yield Path(temporary.name)
+    # Only its owner can enter the directory. Windows cannot open a `NamedTemporaryFile` again.
+    with TemporaryDirectory() as directory:
+        file = Path(directory, "pem")
+        file.write_bytes(content)
+        yield file

@@ -47,4 +47,6 @@ def system_ca_file() -> str | None:
 
 def _has_bundle_of_its_own() -> bool:
     """Return whether Python's default lacks the CAs that were added to the machine, as conda's."""
-    return "SSL_CERT_FILE" not in os.environ and Path(sys.base_prefix, "ssl", "cert.pem").exists()
+    # The one of python.org for macOS has no CAs at all.
+    is_separate = Path(sys.base_prefix, "ssl", "cert.pem").exists() or sys.platform == "darwin"
+    return "SSL_CERT_FILE" not in os.environ and is_separate

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import select
 import socket
 import ssl
 from contextlib import ExitStack
@@ -23,6 +22,7 @@ from decube.kit.http.messages import (
 )
 from decube.kit.net.addresses import Address
 from decube.kit.net.keepalive import enable_keepalive
+from decube.kit.net.readiness import is_readable
 from decube.kit.net.socks import request_socks_tunnel
 from decube.kit.tasks import run_in_network_thread
 
@@ -78,9 +78,7 @@ class Connection(asyncio.StreamReaderProtocol):
 
     def has_pending_input(self) -> bool:
         """Return whether the socket has bytes or an end that the event loop has not read yet."""
-        poll = select.poll()
-        poll.register(self.transport.get_extra_info("socket"), select.POLLIN)
-        return bool(poll.poll(0))
+        return is_readable(self.transport.get_extra_info("socket"))
 
     @property
     def body_length(self) -> int | None:
@@ -251,5 +249,5 @@ async def _request_http_tunnel(connection: Connection, proxy: Proxy, server: Add
 
 def _set_user_timeout(sock: socket.socket | None, timeout_s: int) -> None:
     """Limit the time for which sent data may stay unacknowledged; 0 lifts the limit."""
-    if sock is not None and sock.family != socket.AF_UNIX and hasattr(socket, "TCP_USER_TIMEOUT"):
+    if sock is not None and hasattr(socket, "TCP_USER_TIMEOUT") and sock.family != socket.AF_UNIX:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, timeout_s * 1000)

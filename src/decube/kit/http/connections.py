@@ -7,7 +7,6 @@ They share their parser with the asyncio client. Importing asyncio, or `http.cli
 from __future__ import annotations
 
 import re
-import select
 import socket
 from contextlib import suppress
 from pathlib import Path
@@ -26,6 +25,7 @@ from decube.kit.http.messages import (
     read_response_body,
 )
 from decube.kit.net.keepalive import enable_keepalive
+from decube.kit.net.readiness import is_readable
 from decube.kit.net.unix_sockets import short_socket_path
 
 if TYPE_CHECKING:
@@ -64,9 +64,9 @@ class BlockingConnection:
         if self._socket is not None:
             return self._socket
         if self._path is not None:
-            self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-            self._socket.settimeout(self._timeout_s)
             with short_socket_path(self._path) as address:
+                self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+                self._socket.settimeout(self._timeout_s)
                 self._socket.connect(address)
             return self._socket
         self._socket = socket.create_connection((self.host, self.port), self._timeout_s)
@@ -109,9 +109,7 @@ class BlockingConnection:
         """Return whether the last response allows another request, and nothing has followed it."""
         if self._response is None or not self._response.allows_next_request:
             return False
-        poll = select.poll()
-        poll.register(self.connect(), select.POLLIN)
-        return not poll.poll(0)
+        return not is_readable(self.connect())
 
     def abort(self) -> None:
         """Wake another thread that is blocked on this connection."""

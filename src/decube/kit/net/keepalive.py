@@ -13,7 +13,7 @@ def enable_keepalive(
     sock: socket.socket | None, idle_s: int = _IDLE_S, interval_s: int = _IDLE_S
 ) -> None:
     """Probe a connection after `idle_s` of silence, then every `interval_s`. Only for TCP."""
-    if sock is None or sock.family == socket.AF_UNIX:
+    if sock is None or sock.family not in (socket.AF_INET, socket.AF_INET6):
         return
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     if hasattr(socket, "TCP_KEEPIDLE"):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import socket
 import struct
@@ -52,6 +53,11 @@ def bind_private_socket(path: Path) -> socket.socket:
 @contextlib.contextmanager
 def short_socket_path(path: Path) -> Iterator[str]:
     """Yield a short alias of a socket's path through /proc: `sun_path` has only 107 bytes."""
+    if not hasattr(socket, "AF_UNIX"):
+        raise OSError(errno.EAFNOSUPPORT, "this system has no Unix sockets")
+    if not hasattr(os, "O_PATH"):  # macOS
+        yield str(path)
+        return
     directory = os.open(path.parent, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         yield f"/proc/self/fd/{directory}/{path.name}"
