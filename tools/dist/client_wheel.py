@@ -24,6 +24,7 @@ LIBRARIES: Final = ("cyclopts", "msgspec", "PyYAML", "rich", "structlog", "typin
 
 _LEFT_OUT: Final = re.compile(
     r"__pycache__|\.(so|pyi)$|/py\.typed$"
+    r"|^decube/manual/(markdown|site)/"
     r"|^decube/(kube/schema/openapi|serving/rest/static|web/libraries|web/pages)/(?!.*\.py$)"
 )
 _WHEEL: Final = "Wheel-Version: 1.0\nGenerator: decube\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
@@ -58,6 +59,9 @@ def _package_files() -> Iterator[tuple[str, bytes]]:
         path = file.relative_to(source).as_posix()
         if file.is_file() and not _LEFT_OUT.search(path):
             yield path, file.read_bytes()
+    # From the source, as `tools/manual.py` copies them: the client does not need the built site.
+    for page in sorted((*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"))):
+        yield f"decube/manual/markdown/{page.relative_to(ROOT).as_posix()}", page.read_bytes()
 
 
 def _metadata_files(project: dict[str, Any]) -> Iterator[tuple[str, bytes]]:

@@ -145,6 +145,11 @@ def test_every_command_runs_or_says_what_to_install(laptop: Laptop) -> None:
     assert not wrong, "\n".join(f"{name}: {result}" for name, result in wrong.items())
 
 
+def test_the_manual_has_all_pages(laptop: Laptop) -> None:
+    assert laptop("manual -o name") == Cli()("manual", "-o", "name").stdout
+    assert "code 14" in laptop("manual client#server-commands")
+
+
 def test_a_laptop_logs_in_and_uses_a_cluster(laptop: Laptop, server: Orchestrator) -> None:
     owner = Cli({"DECUBE_ADDRESS": f"unix:{server.directory}/data/rest.sock"})
     invitation = owner("access", "tokens", "create", "ann")
@@ -167,6 +172,10 @@ def test_a_laptop_logs_in_and_uses_a_cluster(laptop: Laptop, server: Orchestrato
     snapshot = json.loads(laptop.run("-m", "decube", "snapshots", "create", "-o", "json").stdout)
     laptop(f"snapshots download {snapshot['id']} snapshot.tar")
     assert (laptop.home / "snapshot.tar").stat().st_size
+    restore = "snapshots restore --from snapshot.tar --data-dir restored"
+    assert "only decube-client is installed" in laptop(restore, exit_code=14)
+    assert not (laptop.home / "restored").exists()
+    assert "/pods/default/web" in laptop("kv get --prefix / --keys-only")
     assert "WSL" in laptop("leases run --name a -- true", exit_code=14)
 
 
