@@ -171,12 +171,15 @@ TOOLS: Final[dict[str, Tool]] = {
     "libseccomp": Tool(
         _condition(lambda: ctypes.util.find_library("seccomp")), "apt-get install libseccomp2"
     ),
+    "minisign": _debian("minisign"),
     "musl-gcc": _debian("musl-tools", "musl-gcc"),
     "nft": _debian("nftables", "nft"),
     "openssl": _debian("openssl"),
     "runc": _debian("runc"),
     "setpriv": _debian("util-linux", "setpriv"),
+    "shellcheck": _debian("shellcheck"),
     "systemd-analyze": _debian("systemd", "systemd-analyze"),
+    "wget": _debian("wget"),
     "zsh": _debian("zsh"),
     "modprobe": _debian("kmod", "modprobe"),
     # Debian's packages that only slow tests need.

@@ -17,6 +17,8 @@ from decube.access.authentication.bearer_tokens.types import NOTE_LENGTH_MAX, To
 from decube.access.executor_labels import reserve_labels
 from decube.access.users import EXECUTOR_PREFIX, EXECUTORS
 from decube.config.parsers import read_host
+from decube.installation.layout import RELEASE_KEYS_FILE
+from decube.installation.release_keys import read_release_keys
 from decube.kit.errors import (
     AlreadyExists,
     Conflict,
@@ -131,7 +133,16 @@ class MachineRegistrar:
             ca=self._ca_pem,
             kubernetes_addresses=tuple(dict.fromkeys(addresses)),
             rest_urls=tuple(dict.fromkeys(urls)),
+            release_keys=self._read_release_keys(),
         )
+
+    def _read_release_keys(self) -> tuple[str, ...]:
+        file = self._node.configuration_file
+        try:
+            keys = read_release_keys(file.with_name(RELEASE_KEYS_FILE)) if file else ()
+        except Invalid as error:
+            raise Invalid(f"on the server: {error.message}") from error
+        return tuple(key.text for key in keys)
 
     def _read_configuration(self) -> str:
         file = self._node.configuration_file

@@ -22,6 +22,7 @@ from decube.model.joining import Server
 
 if TYPE_CHECKING:
     from decube.installation.layout import Layout, Role
+    from decube.installation.release_keys import Keys
     from decube.installation.runtime import ContainerdChoice
 
 _NAME_LENGTH_MAX: Final = 63
@@ -36,6 +37,7 @@ class Identity:
     host: str = ""
     public_ip: str = ""
     containerd: ContainerdChoice | None = None
+    release_keys: Keys = ()
 
 
 def describe_installation(

@@ -14,6 +14,7 @@ from decube.kit.files import replace_file
 from decube.model.joining import Role as Role  # noqa: PLC0414 - part of this module's interface
 
 STORE_LOCATION_FILE: Final = "store-location"
+RELEASE_KEYS_FILE: Final = "release-keys"
 SERVER_USER: Final = "decube"
 JOB_USER: Final = "decube-jobs"
 UNITS: Final[dict[Role, str]] = {
@@ -64,6 +65,11 @@ class Layout:
         return self.root / "opt/decube/current"
 
     @property
+    def package(self) -> Path:
+        """The release that the package manager has installed."""
+        return self.root / "opt/decube/package"
+
+    @property
     def upgrade_record(self) -> Path:
         """The file with the state of the latest upgrade."""
         return self.root / "opt/decube/upgrade.json"
@@ -87,6 +93,11 @@ class Layout:
     def environment(self) -> Path:
         """The optional file with variables for all services, such as credentials of a bucket."""
         return self.configuration / "environment"
+
+    @property
+    def release_keys(self) -> Path:
+        """The optional file with the public keys that sign releases."""
+        return self.configuration / RELEASE_KEYS_FILE
 
     @property
     def manifests(self) -> Path:

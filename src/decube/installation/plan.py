@@ -6,6 +6,7 @@ starts and then joins itself, while any other machine joins and then starts.
 
 from __future__ import annotations
 
+import os
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -20,6 +21,7 @@ from decube.installation.configuration import resolve_settings
 from decube.installation.credentials import Credentials, create_invitation
 from decube.installation.identity import describe_installation
 from decube.installation.layout import CONTAINERD_UNIT, JOB_USER, SERVER_USER, UNITS
+from decube.installation.release_keys import parse_cluster_keys, release_key_steps
 from decube.installation.runtime import runtime_steps
 from decube.installation.server_list import has_server_list, prepare_first_server, read_server_state
 from decube.installation.steps import Step, directory_step, link_step, service_steps, write_file
@@ -86,6 +88,7 @@ def plan_install(
     units = services.render_units(layout, installation, server)
     steps = [
         *([server_data.restore_step(layout, restore)] if restore else []),
+        *release_key_steps(layout.release_keys, identity.release_keys),
         *_machine_steps(layout, installation, server, units),
         Step(
             "make this machine the first server",
@@ -115,7 +118,7 @@ def plan_join(
     is_worker = "server" not in installation.roles
     is_new_address = is_worker and not _is_same_host(installation.joined, invitation.address)
     installation, shared_text = replace(installation, joined=invitation.address), ""
-    is_listed = True
+    is_listed, keys = True, identity.release_keys
     try:
         preview = credentials.preview(invitation, on_wait)
     except Unauthenticated:
@@ -124,6 +127,9 @@ def plan_join(
             raise
     else:
         shared_text = preview.configuration
+        # A cluster can make a machine stricter, but never lets it accept a further key.
+        if not (keys or os.path.lexists(layout.release_keys)):
+            keys = parse_cluster_keys(preview.release_keys)
         is_listed = role != "server" or has_server_list(layout.server_data, preview.server_list)
         have_servers_moved = is_worker and set(installation.rest_urls).isdisjoint(preview.rest_urls)
         if have_servers_moved or not installation.rest_urls:
@@ -136,6 +142,7 @@ def plan_join(
     credentials = Credentials(layout, installation, role)
     units = services.render_units(layout, installation, server)
     steps = [
+        *release_key_steps(layout.release_keys, keys),
         *_machine_steps(layout, installation, server, units),
         *([_agent_address_step(layout, installation)] if is_worker else []),
         Step(

@@ -62,6 +62,8 @@ class JoinResponse(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     kubernetes_addresses: tuple[str, ...]
     """`host:port` of each server, the responding one first."""
     rest_urls: tuple[str, ...]
+    release_keys: tuple[str, ...] = ()
+    """The public keys with which the responding server's machine verifies upgrades."""
     executor_token: str = ""
     configuration: str = ""
     """For a server: the text of the responding server's configuration file, if it has one."""

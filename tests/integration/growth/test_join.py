@@ -43,6 +43,8 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
         DECUBE_NODE_ID="first",
         DECUBE_ACCESS_AUDIT_OUTPUT=str(directory / "audit.log"),
     ) as started:
+        (directory / "config.yaml").write_text("{}")
+        started.command += ["--config", str(directory / "config.yaml")]
         started.ensure_started()
         started.wait_until_written(directory / "data" / "node.json", "pid")
         yield started
@@ -121,6 +123,21 @@ def test_a_token_yields_only_what_its_role_needs(server: Orchestrator, tmp_path:
         "the join is audited",
     )
     assert executor.executor_token not in audit.read_text() + server.log.read_text()
+
+
+def test_a_joining_machine_learns_the_release_keys(server: Orchestrator) -> None:
+    token, file, key = (
+        token_for(server, "node"),
+        server.directory / "release-keys",
+        "RWQ" + "A" * 53,
+    )
+    file.write_text("")
+    with pytest.raises(Invalid, match=r"on the server: .* has no key"):
+        join(server, token, "node", "keys", dry_run=True)
+    file.write_text(f"# a comment\n{key}\n")
+    assert join(server, token, "node", "keys", dry_run=True).release_keys == (key,)
+    file.unlink()
+    assert join(server, token, "node", "keys", dry_run=True).release_keys == ()
 
 
 def test_an_executor_is_joined_again_only_by_its_machine(server: Orchestrator) -> None:

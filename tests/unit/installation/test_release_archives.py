@@ -13,8 +13,9 @@ import pytest
 
 from decube.installation.layout import Layout
 from decube.installation.releases import select_release
-from decube.installation.upgrade.archive import unpack_release, verify_checksum
+from decube.installation.upgrade.archive import unpack_release
 from decube.installation.upgrade.pruning import prune_releases
+from decube.installation.upgrade.verification import open_verified
 from decube.installation.versions import is_older, may_be_mixed
 from decube.kit.errors import Damaged, Exhausted, Invalid
 
@@ -40,9 +41,15 @@ def pack(entries: dict[str, bytes | str], mode: str = "w:gz") -> bytes:
 
 
 def unpack(directory: Path, content: bytes, bytes_max: int = 1 << 20) -> Path:
-    (directory / "file").write_bytes(content)
     (directory / "staging").mkdir()
-    return unpack_release(directory / "file", directory / "staging", bytes_max)
+    return unpack_release(directory / "file", io.BytesIO(content), directory / "staging", bytes_max)
+
+
+def verify_checksum(file: Path) -> bool:
+    messages: list[str] = []
+    with open_verified(file, (), file.parent, 0, messages.append) as content:
+        assert content.read() == file.read_bytes()
+    return messages == ["the checksum matches SHA256SUMS"]
 
 
 def test_an_archive_is_unpacked_without_its_special_modes(tmp_path: Path) -> None:

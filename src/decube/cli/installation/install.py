@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 from cyclopts import App, Parameter
 
-from decube.cli.installation.options import Containerd, DryRun, Host, Name, PublicIp
+from decube.cli.installation.options import Containerd, DryRun, Host, Name, PublicIp, ReleaseKeys
 from decube.cli.options import ObjectOutput
 from decube.cli.terminal.errors import report
 from decube.kit.errors import DecubeError, Invalid
@@ -48,6 +48,7 @@ def install(
     host: Host = "",
     public_ip: PublicIp = "",
     containerd: Containerd = None,
+    release_keys: ReleaseKeys = (),
     config: Annotated[
         Path | None, Parameter(help="A file with settings for /etc/decube/config.yaml.")
     ] = None,
@@ -70,6 +71,7 @@ def install(
 
         decube install
         decube install --dry-run
+        decube install --release-key minisign.pub
         decube install --host 10.0.0.1 --set snapshot.location=s3://backups/prod
         decube install --restore s3://backups/prod --secret-file cluster-secret.key
     """
@@ -78,10 +80,17 @@ def install(
     from decube.installation.configuration import read_options
     from decube.installation.identity import Identity
     from decube.installation.plan import plan_install
+    from decube.installation.release_keys import read_key_options
 
     given = read_options(config, dict(map(split_set_option, assignments)))
     restore = _prepare_restore(snapshot)
-    identity = Identity(name=name, host=host, public_ip=public_ip, containerd=containerd)
+    identity = Identity(
+        name=name,
+        host=host,
+        public_ip=public_ip,
+        containerd=containerd,
+        release_keys=read_key_options(release_keys),
+    )
     with changing_machine("install", _WITHOUT_SYSTEMD) as layout:
         plan = plan_install(layout, identity, given, restore, report_wait)
         execute_plan(layout, plan, output, dry_run=dry_run)

@@ -5,7 +5,7 @@ from typing import Annotated, Final, Literal
 
 from cyclopts import App, Parameter
 
-from decube.cli.installation.options import Containerd, DryRun, Host, Name, PublicIp
+from decube.cli.installation.options import Containerd, DryRun, Host, Name, PublicIp, ReleaseKeys
 from decube.cli.options import ObjectOutput
 from decube.cli.terminal.inputs import read_input
 from decube.kit.errors import Invalid, system_reason
@@ -41,6 +41,7 @@ def join(
     host: Host = "",
     public_ip: PublicIp = "",
     containerd: Containerd = None,
+    release_keys: ReleaseKeys = (),
     dry_run: DryRun = False,
     output: ObjectOutput = "table",
 ) -> None:
@@ -49,6 +50,7 @@ def join(
     The token identifies the cluster, so no file needs to be copied. With three
     servers, any one may fail. Repeat the command to complete an interrupted join,
     to add a role, or to follow a server to its new address. It needs root.
+    A machine without release keys gets those of the server.
 
     For example:
 
@@ -60,9 +62,16 @@ def join(
     from decube.installation.credentials import Invitation
     from decube.installation.identity import Identity
     from decube.installation.plan import plan_join
+    from decube.installation.release_keys import read_key_options
 
     invitation = Invitation(address, _read_token(token, token_file))
-    identity = Identity(name=name, host=host, public_ip=public_ip, containerd=containerd)
+    identity = Identity(
+        name=name,
+        host=host,
+        public_ip=public_ip,
+        containerd=containerd,
+        release_keys=read_key_options(release_keys),
+    )
     with changing_machine("join", _WITHOUT_SYSTEMD[role].format(address=address)) as layout:
         plan = plan_join(layout, role, identity, invitation, report_wait)
         execute_plan(layout, plan, output, dry_run=dry_run)

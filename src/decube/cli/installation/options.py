@@ -29,3 +29,12 @@ Containerd = Annotated[
         "`machine` uses the one at /run/containerd/containerd.sock."
     ),
 ]
+ReleaseKeys = Annotated[
+    tuple[str, ...],
+    Parameter(
+        name="--release-key",
+        help="A public key of minisign, or its file; can be repeated. It is added to "
+        "/etc/decube/release-keys, and upgrades then need the signature of one of those.",
+        negative=(),
+    ),
+]

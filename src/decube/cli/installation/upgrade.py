@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 from cyclopts import App, Parameter
 
+from decube.cli.installation.options import ReleaseKeys
 from decube.cli.options import Address, ObjectOutput, Timeout
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
@@ -15,7 +16,9 @@ from decube.kit.errors import Invalid
 from decube.kit.imports import import_structlog
 
 if TYPE_CHECKING:
-    from decube.installation.layout import Layout
+    from decube.installation.layout import Installation, Layout
+    from decube.installation.release_keys import Keys
+    from decube.installation.upgrade.preparation import UpgradeOptions
     from decube.installation.upgrade.record import Upgrade
 
 app = App(name="upgrade", version_flags=[])
@@ -68,6 +71,7 @@ def upgrade(
     restore_snapshot: RestoreSnapshot = False,
     allow_downgrade: AllowDowngrade = False,
     force: Force = False,
+    release_keys: ReleaseKeys = (),
     kubeconfig: Kubeconfig = None,
     address: Address = DEFAULT_ADDRESS,
     timeout: HealthTimeout = Duration.of_seconds(300),
@@ -86,6 +90,9 @@ def upgrade(
     A dry run lists the Kubernetes objects that the release of this command
     migrates. Without a file it does only that, for any running server.
 
+    If the machine has release keys, SHA256SUMS and SHA256SUMS.minisig must be
+    beside the file. --release-key without a file only adds the key.
+
     For example:
 
         sudo decube upgrade decube-0.2.0-x86_64.tar.gz --dry-run
@@ -97,38 +104,75 @@ def upgrade(
     import_structlog()
     from decube.cli.installation import affected_objects
     from decube.installation.layout import Layout
+    from decube.installation.release_keys import read_key_options
     from decube.installation.steps import require_root
-    from decube.installation.upgrade import checks, preparation, procedure
+    from decube.installation.upgrade import preparation
 
+    keys = read_key_options(release_keys)
+    if keys and file is None and not rollback:
+        return _add_release_keys(keys, output, dry_run=dry_run)
     if dry_run and file is None and not rollback:
         affected_objects.print_for_cluster(kubeconfig, address, output)
         return 0
     require_root("upgrade")
     layout = Layout()
     installation = preparation.require_installation(layout)
-    if describe:  # Other releases rely on this output.
-        print_object(checks.describe_own_release(layout, installation), "json")
+    if describe or service:
+        _serve_other_process(layout, installation, describe=describe)
         return 0
-    if service:
-        procedure.run_service(layout, installation, print_line)
-        return 0
+    options = preparation.UpgradeOptions(
+        file=file,
+        timeout_s=timeout.seconds,
+        dry_run=dry_run,
+        force=force,
+        allow_downgrade=allow_downgrade,
+        restore_snapshot=restore_snapshot,
+        release_keys=keys,
+    )
+    return _run_upgrade(layout, options if file is not None or rollback else None, output)
+
+
+def _run_upgrade(layout: "Layout", options: "UpgradeOptions | None", output: str) -> int:
+    """Begin an upgrade and follow it. Without options, follow the latest one."""
+    from decube.cli.installation import affected_objects
+    from decube.installation.upgrade.preparation import begin_upgrade
+
     announce = print_line if output == "table" else report
-    if file is not None or rollback:
-        options = preparation.UpgradeOptions(
-            file=file,
-            timeout_s=timeout.seconds,
-            dry_run=dry_run,
-            force=force,
-            allow_downgrade=allow_downgrade,
-            restore_snapshot=restore_snapshot,
-        )
-        planned = preparation.begin_upgrade(layout, options, announce)
-        if dry_run and not rollback:
+    if options is not None:
+        planned = begin_upgrade(layout, options, announce)
+        if options.dry_run and options.file is not None:
             objects = affected_objects.announce_for_installation(layout, announce)
             return _print_outcome(planned, output, objects=objects)
-        if dry_run or planned.outcome is not None:
+        if options.dry_run or planned.outcome is not None:
             return _print_outcome(planned, output)
     return _follow_upgrade(layout, announce, output)
+
+
+def _serve_other_process(layout: "Layout", installation: "Installation", *, describe: bool) -> None:
+    """Run `--describe` or `--service`. Other releases rely on both."""
+    from decube.installation.upgrade import checks, procedure
+
+    if describe:
+        print_object(checks.describe_own_release(layout, installation), "json")
+    else:
+        procedure.run_service(layout, installation, print_line)
+
+
+def _add_release_keys(keys: "Keys", output: str, *, dry_run: bool) -> int:
+    from decube.cli.installation.execution import execute_steps
+    from decube.installation.layout import Layout
+    from decube.installation.release_keys import release_key_steps
+    from decube.installation.steps import exclusive_changes, require_root
+    from decube.installation.upgrade.preparation import require_installation
+
+    require_root("upgrade")
+    require_installation(layout := Layout())
+    with exclusive_changes(layout):
+        steps = [*release_key_steps(layout.release_keys, keys)]
+        result = execute_steps(steps, output, dry_run=dry_run)
+    if output != "table":
+        print_object(result, output)
+    return 0
 
 
 def _follow_upgrade(layout: "Layout", announce: Callable[[str], None], output: str) -> int:

@@ -20,6 +20,7 @@ from decube.installation import systemd
 from decube.installation.checks import check_shared_containerd_paths
 from decube.installation.layout import CONTAINERD_UNIT, UNITS
 from decube.installation.local_server import fetch_public
+from decube.installation.release_keys import describe_keys, read_release_keys
 from decube.installation.releases import current_release
 from decube.installation.server_list import SERVER_STATE_FILE
 from decube.installation.units import is_written_by_decube
@@ -27,7 +28,7 @@ from decube.installation.upgrade.pruning import release_of_process
 from decube.installation.upgrade.record import read_upgrade
 from decube.installation.upgrade.restore import KEPT_DATA_PREFIX
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Unavailable
+from decube.kit.errors import Invalid, Unavailable
 from decube.kit.version import product_version
 
 if TYPE_CHECKING:
@@ -270,6 +271,21 @@ def check_upgrade(target: Target) -> Iterator[Result]:
         )
 
 
+def check_release_keys(target: Target) -> Iterator[Result]:
+    """Say whether upgrades need a signature."""
+    try:
+        keys = read_release_keys(target.layout.release_keys)
+    except Invalid as error:
+        remedy = "correct the file; see `decube manual upgrade#signatures`"
+        yield Result("error", f"no upgrade is possible: {error.message}", remedy)
+        return
+    if keys:
+        yield Result("ok", f"upgrades are verified with the release keys {describe_keys(keys)}")
+    else:
+        how = "`decube upgrade --release-key KEY` requires a signature"
+        yield Result("ok", f"upgrades are not verified; {how}")
+
+
 def _severity_below(value: int, warning: int, error: int) -> Severity:
     return "error" if value < error else "warning" if value < warning else "ok"
 
@@ -295,5 +311,10 @@ CHECKS: Final = (
         "machine/upgrade",
         check_upgrade,
         lambda target: target.installation and not target.is_restricted,
+    ),
+    Check(
+        "machine/release-keys",
+        check_release_keys,
+        lambda target: target.installation and not target.installation.command,
     ),
 )

@@ -1,4 +1,4 @@
-"""Verifies and unpacks the archive or the Debian package of a release.
+"""Unpacks the archive or the Debian package of a release.
 
 Unpacking writes only below its directory, whatever the file contains: symbolic links are created
 last, so nothing is written through one. Owners and special modes are not taken over.
@@ -7,24 +7,20 @@ last, so nothing is written through one. Owners and special modes are not taken 
 from __future__ import annotations
 
 import gzip
-import hashlib
 import lzma
 import os
-import re
 import shutil
 import tarfile
 import zlib
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Final
 
-from decube.kit.errors import Damaged, Exhausted, Invalid, system_reason
+from decube.kit.errors import Damaged, Exhausted, Invalid
 from decube.kit.release import MANIFEST
-from decube.kit.text import read_text
 
 if TYPE_CHECKING:
     from typing import IO
 
-CHECKSUMS: Final = "SHA256SUMS"
 _AR_MAGIC: Final = b"!<arch>\n"
 _AR_HEADER_BYTES: Final = 60
 _BLOCK_BYTES: Final = 4096
@@ -32,49 +28,23 @@ _EXPECTED: Final = "give the .tar.gz or the .deb of a release, or the directory 
 _DOWNLOAD_AGAIN: Final = "download or copy it again"
 
 
-def verify_checksum(file: Path) -> bool:
-    """Compare a file with `SHA256SUMS` beside it, and return whether there is such a list.
+def unpack_release(file: Path, content: IO[bytes], directory: Path, bytes_max: int) -> Path:
+    """Unpack a file's content into an empty directory, and return that of the release in it.
 
-    Raises `Damaged` if they differ, and `Invalid` if the list lacks the file or is unreadable.
+    `file` is only for messages. Raises `Invalid`, `Damaged`, `Exhausted` beyond `bytes_max`, and
+    `OSError`.
     """
-    checksums = file.with_name(CHECKSUMS)
+    _seek_to_tar(content, file)
     try:
-        if not checksums.exists():
-            return False
-        entries = re.findall(r"(?im)^([0-9a-f]{64})\s+\*?(.+?)\s*$", read_text(checksums))
-        with file.open("rb") as opened:
-            digest = hashlib.file_digest(opened, "sha256").hexdigest()
-    except OSError as error:
-        raise Invalid(f"cannot read {error.filename}: {system_reason(error)}") from error
-    except ValueError as error:
-        raise Invalid(f"cannot read {checksums}: it is not text") from error
-    if any(listed.lower() == digest for listed, _ in entries):  # Browsers rename downloads.
-        return True
-    if any(PurePosixPath(name).name == file.name for _, name in entries):
-        raise Damaged(f"{file} does not have the checksum in {checksums}", hint=_DOWNLOAD_AGAIN)
-    raise Invalid(
-        f"{checksums} has no checksum of {file.name}",
-        hint="it belongs to another release: replace or remove it",
-    )
-
-
-def unpack_release(file: Path, directory: Path, bytes_max: int) -> Path:
-    """Unpack a file into an empty directory, and return the directory of the release in it.
-
-    Raises `Invalid`, `Damaged`, `Exhausted` beyond `bytes_max`, and `OSError`.
-    """
-    with file.open("rb") as opened:
-        _seek_to_tar(opened, file)
-        try:
-            archive = tarfile.open(fileobj=opened)  # noqa: SIM115 - only this error means that
-        except (tarfile.TarError, EOFError) as error:
-            raise Invalid(f"{file} is not an archive", field="file", hint=_EXPECTED) from error
-        try:
-            with archive:
-                links = _extract_files(archive, directory, bytes_max)
-                _read_to_end(archive)
-        except (tarfile.TarError, EOFError, zlib.error, lzma.LZMAError, gzip.BadGzipFile) as error:
-            raise Damaged(f"{file} is damaged: {error}", hint=_DOWNLOAD_AGAIN) from error
+        archive = tarfile.open(fileobj=content)  # noqa: SIM115 - only this error means that
+    except (tarfile.TarError, EOFError) as error:
+        raise Invalid(f"{file} is not an archive", field="file", hint=_EXPECTED) from error
+    try:
+        with archive:
+            links = _extract_files(archive, directory, bytes_max)
+            _read_to_end(archive)
+    except (tarfile.TarError, EOFError, zlib.error, lzma.LZMAError, gzip.BadGzipFile) as error:
+        raise Damaged(f"{file} is damaged: {error}", hint=_DOWNLOAD_AGAIN) from error
     manifests = sorted(directory.rglob(MANIFEST), key=lambda path: len(path.parts))
     if not manifests:
         raise Invalid(f"{file} contains no release of DeCube", field="file", hint=_EXPECTED)

@@ -1,6 +1,6 @@
 """Unpacks and checks a release, and hands the upgrade to its service.
 
-Until the record is written, the machine has only gained an unused directory.
+Until the record is written, the machine has only gained an unused directory and release keys.
 """
 
 from __future__ import annotations
@@ -12,14 +12,16 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from decube.installation.layout import CONTAINERD_UNIT, UNITS
+from decube.installation.release_keys import read_release_keys, release_key_steps
 from decube.installation.releases import current_release, install_release, verify_release
 from decube.installation.services import is_server_waiting
-from decube.installation.steps import exclusive_changes
+from decube.installation.steps import exclusive_changes, run_steps
 from decube.installation.units import is_written_by_decube
 from decube.installation.upgrade import checks, cluster_lock, service
-from decube.installation.upgrade.archive import CHECKSUMS, unpack_release, verify_checksum
+from decube.installation.upgrade.archive import unpack_release
 from decube.installation.upgrade.health import responding_server
 from decube.installation.upgrade.record import Release, Upgrade, read_upgrade, write_upgrade
+from decube.installation.upgrade.verification import check_unsigned_directory, open_verified
 from decube.kit.errors import Conflict, Exhausted, Invalid, NotFound, Unavailable, system_reason
 from decube.kit.files import PARTIAL, sync_directory
 from decube.kit.release import MANIFEST, read_manifest
@@ -29,6 +31,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.installation.layout import Installation, Layout
+    from decube.installation.release_keys import Keys
 
 _STAGING: Final = f"unpacking{PARTIAL}"
 _BY_HAND: Final = "`decube manual upgrade` has the steps for other installations"
@@ -44,6 +47,8 @@ class UpgradeOptions:
     force: bool = False
     allow_downgrade: bool = False
     restore_snapshot: bool = False
+    release_keys: Keys = ()
+    """Accepted besides those of the machine, to which they are added after the checks."""
 
 
 def require_installation(layout: Layout) -> Installation:
@@ -69,10 +74,13 @@ def begin_upgrade(
     try:
         with exclusive_changes(layout):
             _reject_unfinished(latest := read_upgrade(layout))
-            with _unpacked_target(layout, options.file, latest, announce) as directory:
+            with _unpacked_target(layout, options, latest, announce) as directory:
                 upgrade = _plan_upgrade(layout, directory, options, latest)
                 if upgrade.outcome is None:
                     _check_upgrade(layout, installation, upgrade, options, announce)
+                if not options.dry_run:
+                    steps = release_key_steps(layout.release_keys, options.release_keys)
+                    run_steps(steps, announce, dry_run=False)
                 if upgrade.outcome is None and not options.dry_run:
                     _place_release(layout, directory)
                     _start_upgrade(layout, installation, upgrade, force=options.force)
@@ -92,37 +100,41 @@ def _reject_unfinished(latest: Upgrade | None) -> None:
 
 @contextmanager
 def _unpacked_target(
-    layout: Layout, file: Path | None, latest: Upgrade | None, announce: Callable[[str], None]
+    layout: Layout, options: UpgradeOptions, latest: Upgrade | None, announce: Callable[[str], None]
 ) -> Iterator[Path]:
-    """Yield the directory of the release in a file, or of the previous release."""
-    if file is None:
-        previous = (
-            layout.releases / latest.fallback.release_id if latest and latest.fallback else None
-        )
-        if previous is None or not previous.is_dir():
-            hint = "`decube upgrade FILE --allow-downgrade` installs any older release"
-            raise NotFound("there is no previous release on this machine", hint=hint)
-        yield previous
-    elif file.is_dir():
-        verify_release(file)
-        yield file.resolve()
-    elif not file.is_file():
+    """Yield the directory of the verified release in a file, or of the previous release."""
+    if (file := options.file) is None:
+        yield _previous_release(layout, latest)
+        return
+    keys = tuple(dict.fromkeys((*read_release_keys(layout.release_keys), *options.release_keys)))
+    if file.is_dir():
+        directory = file.resolve()
+        if keys:
+            check_unsigned_directory(layout, directory)
+            announce(f"{directory} needs no signature, because root has installed it")
+        verify_release(directory)
+        yield directory
+        return
+    if not file.is_file():
         raise Invalid(f"there is no file {file}", field="file")
-    else:
-        is_verified = verify_checksum(file)
-        announce(
-            f"the checksum matches {CHECKSUMS}"
-            if is_verified
-            else f"no {CHECKSUMS} is beside the file"
-        )
-        announce(f"unpacking {file.name}")
-        staging = layout.releases / _STAGING
+    staging = layout.releases / _STAGING
+    shutil.rmtree(staging, ignore_errors=True)
+    staging.mkdir(mode=0o700)
+    try:
+        with open_verified(file, keys, layout.releases, _spare_bytes(layout), announce) as content:
+            announce(f"unpacking {file.name}")
+            directory = unpack_release(file, content, staging, _spare_bytes(layout))
+        yield directory
+    finally:
         shutil.rmtree(staging, ignore_errors=True)
-        staging.mkdir(mode=0o700)
-        try:
-            yield unpack_release(file, staging, _spare_bytes(layout))
-        finally:
-            shutil.rmtree(staging, ignore_errors=True)
+
+
+def _previous_release(layout: Layout, latest: Upgrade | None) -> Path:
+    previous = layout.releases / latest.fallback.release_id if latest and latest.fallback else None
+    if previous is None or not previous.is_dir():
+        hint = "`decube upgrade FILE --allow-downgrade` installs any older release"
+        raise NotFound("there is no previous release on this machine", hint=hint)
+    return previous
 
 
 def _spare_bytes(layout: Layout) -> int:
