@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from tests.support.manual.pages import Block
 
 _INSTALLED: Final = "run by tests/integration/installation/test_guides.py"
+_SIGNED: Final = "run by tests/integration/installation/test_signed_installation.py"
 _NO_DOCKER: Final = "tests have no Docker engine and no registry"
 
 NOT_RUN: Final[dict[str, dict[str, str]]] = {
@@ -53,6 +54,7 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "apt-get install": "it installs packages",
         "decube executor start --runtime kubernetes": "it needs the reader's Kubernetes cluster",
     },
+    "install.md": {"sudo sh install.sh": _SIGNED},
     "jobs.md": {"decube jobs runs --state in_doubt": "its commands are alternatives for one run"},
     "nodes.md": {
         "kubectl get csinodes": "see tests/integration/containers/test_csi_programs.py",
@@ -69,6 +71,7 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "": "run by tests/integration/tour/test_three_machines_guide.py",
     },
     "upgrade.md": {
+        "sudo decube upgrade --release-key": _SIGNED,
         "sudo decube upgrade": _INSTALLED,
         "sudo /opt/decube/releases/NEWER": "it needs a release with a newer format of the data",
         "/opt/decube/bin/decube replication": "it is for standbys that were installed manually",
