@@ -41,7 +41,7 @@ UNLESS_GATE := test "$${TEST_REQUIRE_TOOLS:-}" != 1
 export UV_PYTHON_DOWNLOADS := never
 export UV_COMPILE_BYTECODE := 1
 
-.PHONY: help dev up build wheel dist check test test-integration test-bare test-compat test-slow bench fmt proto \
+.PHONY: help dev up build wheel dist release check test test-integration test-bare test-compat test-slow bench fmt proto \
   peers venv clean web-tools runtime-validation store-under-test kine redis programs etcd-3.4 promtool \
   conformance conformance-programs test-programs client-wheel \
   kubernetes newer-python debian-root debian-kernel firewalls containerd-versions nfs-tools
@@ -70,6 +70,10 @@ client-wheel: $(VENV)/.build-tools ## build decube-client, the pure Python wheel
 dist: $(VENV)/.build-tools ## build a self-contained archive and a .deb into dist/; for arm64: ARCH=aarch64
 	@rm -f dist/decube[-_]*.{deb,gz,md,tar,whl}
 	$(BIN)/python -m tools.dist $(if $(ARCH),--architecture $(ARCH)) $(if $(SOURCES),--sources)
+
+# Not echoed, in case SIGNING_KEY is the key instead of its file.
+release: $(VENV)/.release-tools ## build and check all files of a release in dist/release/: SIGNING_KEY=FILE, ARCH=x86_64
+	@$(BIN)/python -m tools.dist --final $(if $(ARCH),--architecture $(ARCH)) $${SIGNING_KEY:+--signing-key "$$SIGNING_KEY"}
 
 check: build venv ## format, lint, types, layers, licences, generated files, sizes
 	$(BIN)/ruff format --check src tests tools
@@ -329,6 +333,10 @@ clean: ## remove all build results
 # What builds and runs DeCube. The packages of tests and linters are only in `.synced`.
 $(VENV)/.build-tools: pyproject.toml uv.lock | $(UV) $(OWN_PYTHON)
 	$(UV) sync --frozen --no-install-project --inexact --no-default-groups --group build --python $(PYTHON)
+	@touch $@
+
+$(VENV)/.release-tools: $(VENV)/.build-tools
+	$(UV) sync --frozen --no-install-project --inexact --no-default-groups --group release --python $(BIN)/python
 	@touch $@
 
 # With another Python than its own, uv would replace the venv, and with it the build. The script

@@ -1,4 +1,4 @@
-# Builds the files of a release. For a tag such as v0.1.0, it also drafts the release on GitHub.
+# Builds and checks the files of a release. For a tag such as v0.2.0, it also drafts the release.
 name: release
 
 on:
@@ -15,11 +15,8 @@ defaults:
 
 jobs:
   build:
-    strategy:
-      matrix:
-        runner: [ubuntu-24.04, ubuntu-24.04-arm]
-    runs-on: ${{ matrix.runner }}
-    timeout-minutes: 90
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v5
         with:
@@ -35,27 +32,45 @@ jobs:
         with:
           micromamba-version: 2.9.0-0
           init-shell: none
-      - name: Install Rust and Debian's keys
+      - name: Install the tools
         run: |
-          rustup toolchain install 1.95.0 --profile minimal
+          rustup toolchain install 1.95.0 --profile minimal --target aarch64-unknown-linux-gnu
           rustup default 1.95.0
           sudo apt-get update
-          sudo apt-get install --yes debian-archive-keyring
-      - run: make dist SOURCES=1
-      - name: Run a job on the oldest supported system, without a network
-        run: >
-          docker run --rm --init --network none --volume "$PWD/dist:/dist:ro" debian:10 sh -ec
-          'dpkg --install /dist/*.deb; decube dev --temporary --demo -- decube jobs run greet --wait'
+          sudo apt-get install --yes --no-install-recommends binutils-aarch64-linux-gnu bubblewrap \
+            debian-archive-keyring qemu-user-static rpm umoci
+      - name: Allow the user namespaces of the checks
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      # Without the key, which the build scripts of dependencies could read.
+      - run: make release
       - uses: actions/upload-artifact@v4
         with:
-          name: ${{ matrix.runner }}
-          path: dist/
+          name: release
+          path: dist/release/
           compression-level: 0
           if-no-files-found: error
 
+  oldest-system:
+    needs: build
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 15
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          name: release
+          path: dist
+      - name: Run a job on Debian 10, without a network
+        run: >
+          docker run --rm --init --network none --volume "$PWD/dist:/dist:ro" debian:10 sh -ec
+          "dpkg --install /dist/*_$(dpkg --print-architecture).deb;
+          decube dev --temporary --demo -- decube jobs run greet --wait"
+
   publish:
     if: github.ref_type == 'tag'
-    needs: build
+    needs: oldest-system
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
@@ -65,13 +80,23 @@ jobs:
     steps:
       - uses: actions/download-artifact@v5
         with:
-          path: built
-      - name: Merge the checksums
+          name: release
+          path: dist
+      - name: Sign the checksums
+        working-directory: dist
+        env:
+          SIGNING_KEY: ${{ secrets.SIGNING_KEY }}
+          SIGNING_KEY_PASSWORD: ${{ secrets.SIGNING_KEY_PASSWORD }}
         run: |
-          mkdir dist
-          mv built/*/decube* dist
-          cat built/*/SHA256SUMS > dist/SHA256SUMS
-          cd dist && sha256sum --check --strict SHA256SUMS
+          sha256sum --check --strict SHA256SUMS
+          if [ -z "$SIGNING_KEY" ]; then
+            echo "::warning::Without the secret SIGNING_KEY, the draft is not signed."
+            exit
+          fi
+          sudo apt-get update
+          sudo apt-get install --yes minisign
+          printf '%s\n' "$SIGNING_KEY_PASSWORD" |
+            minisign -S -s <(printf '%s\n' "$SIGNING_KEY") -m SHA256SUMS -t "decube ${GITHUB_REF_NAME#v}"
       - uses: actions/attest-build-provenance@v3
         with:
           subject-checksums: dist/SHA256SUMS

@@ -175,6 +175,7 @@ TOOLS: Final[dict[str, Tool]] = {
     "musl-gcc": _debian("musl-tools", "musl-gcc"),
     "nft": _debian("nftables", "nft"),
     "openssl": _debian("openssl"),
+    "rpm": _debian("rpm", "rpmbuild"),
     "runc": _debian("runc"),
     "setpriv": _debian("util-linux", "setpriv"),
     "shellcheck": _debian("shellcheck"),
@@ -184,6 +185,13 @@ TOOLS: Final[dict[str, Tool]] = {
     "modprobe": _debian("kmod", "modprobe"),
     # Debian's packages that only slow tests need.
     "qemu": _debian("qemu-system-x86", "qemu-system-x86_64"),
+    "qemu for arm64": _debian("qemu-user-static", "qemu-aarch64-static"),
+    "binutils for arm64": _debian("binutils-aarch64-linux-gnu", "aarch64-linux-gnu-strip"),
+    "bwrap": _debian("bubblewrap", "bwrap"),
+    "Rust for arm64": Tool(
+        _succeeds("sh", "-c", 'test -d "$(rustc --print=sysroot)"/lib/rustlib/aarch64-*-gnu'),
+        "rustup target add aarch64-unknown-linux-gnu",
+    ),
     # Targets of the Makefile.
     "go": Tool(_program("go"), "see https://go.dev/doc/install"),
     "micromamba": Tool(_program("micromamba"), "see https://mamba.readthedocs.io"),

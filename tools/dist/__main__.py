@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import argparse
 import os
+import shutil
 import sys
-import tempfile
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -13,12 +13,11 @@ from typing import TYPE_CHECKING
 from tools.dist import debian, interpreter
 from tools.dist.architectures import ARCHITECTURES, host_architecture
 from tools.dist.archive import write_archive, write_checksums
+from tools.dist.build import portable_release
 from tools.dist.deb import write_package
-from tools.dist.layers import CACHE, ROOT, BuildError
+from tools.dist.layers import ROOT, BuildError
 from tools.dist.notices import write_notices, write_sources
-from tools.dist.portability import find_portability_problems
 from tools.dist.release import add_source_tree, assemble_release
-from tools.dist.wheel import add_wheel, build_wheel
 from tools.wheel_version import build_time
 
 if TYPE_CHECKING:
@@ -37,6 +36,8 @@ def main() -> None:
         debian.update_locks()
     elif arguments.quick:
         print(*_build_for_tests(output, arguments), sep="\n")
+    elif arguments.final:
+        print(*_build_final(output / "release", arguments), sep="\n")
     else:
         architecture = ARCHITECTURES.get(arguments.architecture) or host_architecture()
         print(*_build_for_users(output, architecture, has_sources=arguments.sources), sep="\n")
@@ -47,9 +48,12 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--output", type=Path, default=ROOT / "dist", help="by default dist/")
     parser.add_argument("--sources", action="store_true", help="also pack the GPL programs' source")
     add = parser.add_mutually_exclusive_group().add_argument
-    add("--architecture", choices=ARCHITECTURES, help="by default that of this machine")
+    add("--architecture", choices=ARCHITECTURES, help="by default this machine's; --final: all")
     add("--quick", action="store_true", help="only a directory for tests, after `make build`")
     add("--update-locks", action="store_true", help="pin the newest Python and Debian packages")
+    add = parser.add_argument_group("for `make release`").add_argument
+    add("--final", action="store_true", help="build and check all files, in OUTPUT/release")
+    add("--signing-key", type=Path, help="a secret key of minisign")
     add = parser.add_argument_group("with --quick").add_argument
     add("--archive", action="store_true", help="also write the archive")
     add("--deb", action="store_true", help="also write the Debian package")
@@ -59,6 +63,10 @@ def _parse_arguments() -> argparse.Namespace:
         parser.error("--archive, --deb and --source need --quick")
     if arguments.quick and arguments.sources:
         parser.error("--sources is not for --quick")
+    if arguments.final and (arguments.quick or arguments.update_locks):
+        parser.error("--final is not for --quick or --update-locks")
+    if arguments.signing_key and not arguments.final:
+        parser.error("--signing-key needs --final")
     return arguments
 
 
@@ -74,13 +82,8 @@ def _build_for_tests(output: Path, arguments: argparse.Namespace) -> Iterator[Pa
 
 
 def _build_for_users(output: Path, architecture: Architecture, *, has_sources: bool) -> list[Path]:
-    time = build_time()
-    wheel = build_wheel(output, architecture, time)
-    add_decube = partial(add_wheel, wheel=wheel, architecture=architecture)
-    with tempfile.TemporaryDirectory(prefix=".partial-", dir=CACHE) as scratch:
-        release = assemble_release(Path(scratch), architecture, time, add_decube)
-        if problems := list(find_portability_problems(release.directory, architecture)):
-            raise BuildError("\n  ".join(["the release would not run everywhere:", *problems]))
+    output.mkdir(parents=True, exist_ok=True)
+    with portable_release(architecture, build_time()) as (release, wheel):
         notices = write_notices(release, output)
         print("dist: packing", file=sys.stderr)
         files = [
@@ -88,9 +91,17 @@ def _build_for_users(output: Path, architecture: Architecture, *, has_sources: b
             write_package(release, output, is_quick=False),
             *([write_sources(release, output)] if has_sources else []),
             notices,
-            wheel,
+            Path(shutil.copy(wheel, output)),
         ]
     return [*files, write_checksums(files, output / "SHA256SUMS")]
+
+
+def _build_final(output: Path, arguments: argparse.Namespace) -> list[Path]:
+    from tools.dist.final import make_release  # noqa: PLC0415 - it needs the group `release`
+
+    names = [arguments.architecture] if arguments.architecture else ARCHITECTURES
+    make_release(output, [ARCHITECTURES[name] for name in names], arguments.signing_key)
+    return sorted(output.iterdir())
 
 
 if __name__ == "__main__":

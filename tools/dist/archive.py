@@ -36,9 +36,14 @@ def pack_directory(directory: Path, archive: Path, time: str, *options: str) -> 
 
 def write_checksums(files: list[Path], checksums: Path) -> Path:
     """Write the file for `sha256sum --check`, and return it."""
-    lines = (f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}\n" for file in files)
-    checksums.write_text("".join(lines))
+    checksums.write_text("".join(f"{sha256_of(file)}  {file.name}\n" for file in files))
     return checksums
+
+
+def sha256_of(file: Path) -> str:
+    """Return the checksum of a file."""
+    with file.open("rb") as content:
+        return hashlib.file_digest(content, "sha256").hexdigest()
 
 
 def epoch_seconds(time: str) -> int:

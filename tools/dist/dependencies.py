@@ -28,7 +28,9 @@ _UNUSED_FILES: Final = (
 def ensure_dependencies(architecture: Architecture) -> Path:
     """Return the layer with the packages, without bytecode."""
     plain = ("--no-emit-project", "--no-header", "--no-annotate")
-    requirements = run(_uv(), "export", "--frozen", "--no-default-groups", "--all-extras", *plain)
+    requirements = run(
+        uv_program(), "export", "--frozen", "--no-default-groups", "--all-extras", *plain
+    )
 
     def build(layer: Path) -> None:
         packages = layer / interpreter.SITE_PACKAGES
@@ -51,10 +53,11 @@ def install_wheels(requirements: str, directory: Path, *options: str) -> None:
         file.flush()
         exact = ("--require-hashes", "--no-deps", "--only-binary=:all:", "--link-mode=copy")
         command = ("pip", "install", "--target", directory, "--requirement", file.name)
-        run(_uv(), *command, *exact, *options, variables={"UV_COMPILE_BYTECODE": "0"})
+        run(uv_program(), *command, *exact, *options, variables={"UV_COMPILE_BYTECODE": "0"})
 
 
-def _uv() -> str | Path:
+def uv_program() -> str | Path:
+    """Return the installed uv, or the one that `make` has fetched."""
     return shutil.which("uv") or ROOT / ".tools/uv/bin/uv"
 
 

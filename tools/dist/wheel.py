@@ -37,7 +37,7 @@ def build_wheel(output: Path, architecture: Architecture, time: str) -> Path:
         "PATH": os.pathsep.join(map(str, programs)),
         "SOURCE_DATE_EPOCH": str(epoch_seconds(time)),
     }
-    options = ("--zig", "--compatibility", MANYLINUX, "--target", _rust_target(architecture))
+    options = ("--zig", "--compatibility", MANYLINUX, "--target", rust_target(architecture))
     with locked("cargo"):
         print(f"dist: building the wheel for {architecture.name}", file=sys.stderr)
         backend = ROOT / "tools/build_backend.py"
@@ -56,7 +56,7 @@ def add_wheel(tree: Path, wheel: Path, architecture: Architecture) -> None:
 
 def _record_crates(tree: Path, architecture: Architecture) -> Iterator[Component]:
     selection = ("--package=decube-python", "--edges=normal", "--prefix=none")
-    linked = run("cargo", "tree", "--locked", *selection, "--target", _rust_target(architecture))
+    linked = run("cargo", "tree", "--locked", *selection, "--target", rust_target(architecture))
     names = {tuple(line.split()[:2]) for line in linked.splitlines()}
     for crate in json.loads(run("cargo", "metadata", "--format-version=1", "--locked"))["packages"]:
         name, version = crate["name"], crate["version"]
@@ -82,5 +82,6 @@ def _record_web_libraries(tree: Path, package: Path) -> Iterator[Component]:
         yield Component(name, version, identify_licence(name, [text]), source)
 
 
-def _rust_target(architecture: Architecture) -> str:
+def rust_target(architecture: Architecture) -> str:
+    """Return the name of an architecture for cargo and rustup."""
     return f"{architecture.name}-unknown-linux-gnu"
