@@ -59,6 +59,10 @@ up: build ## build, and run a server with its data in ./.decube
 build: $(VENV)/.built-$(PROFILE) ## build the command .venv/bin/decube; for work on the Rust core: PROFILE=quick
 	@$(BIN)/python -m compileall -q -j 0 src
 
+.PHONY: docs
+docs: $(VENV)/.build-tools ## build the manual's site into build/manual/, and check its links
+	$(BIN)/python tools/manual.py --check
+
 wheel: $(VENV)/.build-tools ## build a wheel into dist/
 	@rm -f dist/decube-*.whl
 	PATH="$(abspath $(BIN)):$$PATH" $(BIN)/python tools/build_backend.py dist
@@ -96,6 +100,7 @@ check: build venv ## format, lint, types, layers, licences, generated files, siz
 	$(BIN)/python tools/licences.py
 	$(BIN)/python tools/genproto.py --check
 	$(BIN)/python tools/gendocs.py --check
+	$(BIN)/python tools/manual.py --check
 	$(BIN)/python tools/kubernetes_stubs.py --check
 	$(BIN)/pytest tests/tidy -q
 
@@ -318,7 +323,7 @@ kine: ## build a peer of `make bench`, which takes minutes
 	  echo "kine: it could not be built, see above, so its rows are left out"; fi
 
 clean: ## remove all build results
-	rm -rf target dist $(VENV) .tools tools/peers/bin tools/peers/python tools/peers/newer-python tools/peers/programs tools/peers/patroni tools/peers/jetcd/lib
+	rm -rf target dist build $(VENV) .tools tools/peers/bin tools/peers/python tools/peers/newer-python tools/peers/programs tools/peers/patroni tools/peers/jetcd/lib
 
 # The oldest supported version. Without a network, the machine's Python serves.
 .tools/python/bin/python:
@@ -359,6 +364,7 @@ docs-assets: $(VENV)/.build-tools
 	@$(BIN)/python tools/docs_assets.py
 	@$(BIN)/python tools/kubernetes_openapi.py
 	@$(BIN)/python tools/web_libraries.py
+	@$(BIN)/python tools/manual.py
 
 tools/peers/bin/kine: tools/peers/kine/go.mod tools/peers/kine/go.sum
 	cd tools/peers/kine && mkdir -p ../bin && go build -o ../bin/ tool

@@ -5,9 +5,13 @@ RUN apt-get update \
  && apt-get install --yes --no-install-recommends gcc libc6-dev make python3 python3-venv \
  && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
-COPY Cargo.toml Cargo.lock Makefile pyproject.toml uv.lock README.md LICENSE ./
+COPY Cargo.toml Cargo.lock Makefile pyproject.toml uv.lock *.md LICENSE ./
 COPY .cargo .cargo
+COPY config config
 COPY crates crates
+COPY deploy deploy
+COPY docs docs
+COPY examples examples
 COPY proto proto
 COPY src src
 COPY tools tools

@@ -3,8 +3,8 @@
 It is maturin, with two additions, so that all ways to install give the same product:
 
 * Files that the server only passes on are added first: the JavaScript of the API's docs page
-  (`docs_assets`), the libraries of the web page (`web_libraries`), and the documents of the
-  Kubernetes API (`kubernetes_openapi`).
+  (`docs_assets`), the libraries of the web page (`web_libraries`), the documents of the
+  Kubernetes API (`kubernetes_openapi`), and the manual (`manual`).
 * Each build has a higher version than earlier ones (`wheel_version`).
 """
 
@@ -43,6 +43,7 @@ def add_files() -> None:
     docs_assets.main()
     kubernetes_openapi.main()
     web_libraries.main()
+    subprocess.run([sys.executable, ROOT / "tools/manual.py"], check=True)
 
 
 def build_wheel(

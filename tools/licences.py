@@ -1,7 +1,8 @@
 """Check that the licence of every dependency allows shipping it.
 
-The licences come from Cargo and the Python environment. The check fails for an unlisted licence
-and names the package. Test and build tools may have weak copyleft, because they are not shipped.
+The licences come from Cargo, the Python environment and the theme of the manual. The check fails
+for an unlisted licence and names the package.
+Test and build tools may have weak copyleft, because they are not shipped.
 """
 
 from __future__ import annotations
@@ -14,6 +15,9 @@ from importlib import metadata
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
+sys.path.insert(0, str(ROOT))
+
+from tools.manual_site.libraries import list_libraries  # noqa: E402 - this is run as a script
 
 PERMISSIVE = {
     "0BSD",
@@ -31,6 +35,7 @@ PERMISSIVE = {
     "Python-2.0",
     "Unicode-3.0",
     "Unlicense",
+    "W3C",
     "Zlib",
 }
 TOOLS_ONLY = {"MPL-2.0"}
@@ -145,9 +150,18 @@ def main() -> int:
         allowed = PERMISSIVE if name in shipped else PERMISSIVE | TOOLS_ONLY
         if name not in EXCEPTIONS and not is_allowed(text, allowed):
             bad.append(f"{name}: {text}")
+    libraries = list_libraries()
+    bad += [
+        f"{library.name}: {library.licence}"
+        for library in libraries
+        if not is_allowed(library.licence, PERMISSIVE)
+    ]
     for line in bad:
         print(f"licence not allowed: {line}", file=sys.stderr)
-    print(f"licences: {len(crates)} crates, {len(packages)} Python packages checked")
+    print(
+        f"licences: {len(crates)} crates, {len(packages)} Python packages and "
+        f"{len(libraries)} libraries of the manual checked"
+    )
     return 1 if bad else 0
 
 

@@ -96,7 +96,9 @@ def _keep(message: ConsoleMessage, problems: list[str]) -> None:
     is_rejected = "status of 400" in message.text
     # A diagnosis can be on its way while a test deletes its object.
     is_late = "status of 404" in message.text and "/decube/v1/why/" in message.location["url"]
-    if not (is_rejected or is_late):
+    # The manual's search has a field with `autofocus`, and links lead to sections.
+    is_harmless = message.text.startswith("Autofocus processing was blocked")
+    if not (is_rejected or is_late or is_harmless):
         problems.append(f"{message.type}: {message.text} {message.location['url']}")
 
 

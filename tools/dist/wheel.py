@@ -14,6 +14,7 @@ from tools.dist import interpreter
 from tools.dist.architectures import MANYLINUX
 from tools.dist.archive import epoch_seconds
 from tools.dist.components import (
+    LICENCES,
     Component,
     add_licence_texts,
     find_licence_texts,
@@ -22,6 +23,7 @@ from tools.dist.components import (
 )
 from tools.dist.layers import CACHE, ROOT, locked, run
 from tools.dist.zig import ensure_zig
+from tools.manual_site.libraries import list_libraries
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -52,6 +54,7 @@ def add_wheel(tree: Path, wheel: Path, architecture: Architecture) -> None:
         archive.extractall(packages)
     record_components(tree, "rust", _record_crates(tree, architecture))
     record_components(tree, "web", _record_web_libraries(tree, packages / "decube"))
+    record_components(tree, "manual", _record_manual_libraries(tree))
 
 
 def _record_crates(tree: Path, architecture: Architecture) -> Iterator[Component]:
@@ -80,6 +83,14 @@ def _record_web_libraries(tree: Path, package: Path) -> Iterator[Component]:
         add_licence_texts(tree, "web", name, [text])
         source = f"https://www.npmjs.com/package/{name}/v/{version}"
         yield Component(name, version, identify_licence(name, [text]), source)
+
+
+def _record_manual_libraries(tree: Path) -> Iterator[Component]:
+    for library in list_libraries():
+        notice = tree / LICENCES / "manual" / library.name / "LICENSE"
+        notice.parent.mkdir(parents=True, exist_ok=True)
+        notice.write_text(library.notice, encoding="utf-8")
+        yield Component(library.name, library.version, library.licence, library.source)
 
 
 def rust_target(architecture: Architecture) -> str:

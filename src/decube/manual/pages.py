@@ -22,6 +22,8 @@ INDEX: Final = "index"
 PARTS: Final = ("start", "operate", "migrate", "reference", "project", "internals", "design")
 """The parts of the manual. Searches prefer the earlier ones."""
 LINK: Final = re.compile(r"(?P<image>!?)\[(?P<text>(?:[^\[\]]|\[[^\]]*\])*)\]\((?P<to>[^)\s]+)\)")
+REFERENCE: Final = re.compile(r"`decube manual ([a-z0-9-]+)(?:#([\w-]+))?`")
+"""How a message names a page and a section."""
 _HEADING: Final = re.compile(r"(#{1,6}) +(.+?) *")
 _FENCE: Final = re.compile(r" *(`{3,})([^`]*)")
 

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
     from decube.manual.pages import Page
 
-_GUIDES: Final = ("start", "operate", "migrate")
+GUIDES: Final = ("start", "operate", "migrate")
 
 
 class Match(NamedTuple):
@@ -43,7 +43,7 @@ def search(pages: Iterable[Page], words: Sequence[str]) -> list[Match]:
             counts = [len(pattern.findall(text)) for pattern in patterns]
             if all(counts):
                 rank = (
-                    0 if page.part in _GUIDES else PARTS.index(page.part),
+                    0 if page.part in GUIDES else PARTS.index(page.part),
                     -sum(bool(pattern.search(section.title)) for pattern in patterns),
                     -sum(bool(pattern.search(f"{page.name} {title}")) for pattern in patterns),
                     -min(counts, default=0),

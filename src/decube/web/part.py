@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from decube.serving.part import Part
 from decube.serving.rest.routing import RestRoutes, RestStreams
 from decube.web.api.live import LiveRoutes
+from decube.web.api.manual import ManualRoutes
 from decube.web.api.rest import WebRoutes
 from decube.web.api.sign_in import SignInRoutes
 
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class WebPart(Part):
-    """The routes below `/web` and `/api/v1/web`, and `/api/v1/live`."""
+    """The routes below `/web`, `/manual` and `/api/v1/web`, and `/api/v1/live`."""
 
     def __init__(
         self,
@@ -36,6 +37,7 @@ class WebPart(Part):
         """Return the routes."""
         return RestRoutes(
             WebRoutes(self._sessions, self._guard),
+            ManualRoutes(),
             SignInRoutes(self._sign_ins),
             LiveRoutes(self._live, streams),
         )

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 pytestmark = pytest.mark.timeout(600)
-WHEEL_BYTES_MAX = 13 << 20
+WHEEL_BYTES_MAX = 16 << 20
 
 
 def test_one_small_wheel_supports_every_python_version(wheel: Path) -> None:
@@ -52,7 +52,7 @@ def require_pages(installed: Path, directory: Path) -> None:
     node.environment = {**node.environment, "PATH": without_rust}
     with node:
         node.ensure_started()
-        for page in ("health", "openapi.json", "docs", "docs/swagger-ui-bundle.js"):
+        for page in ("health", "openapi.json", "docs", "docs/swagger-ui-bundle.js", "manual/"):
             subprocess.run(
                 [require("curl"), "-sf", f"http://{node.rest_address}/{page}"],
                 check=True,

@@ -5,6 +5,7 @@ import socket
 import sys
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -16,18 +17,22 @@ from decube.cli.options import ConfigFile, ObjectOutput, Timeout
 from decube.cli.server_selection import open_client
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import escape_controls
+from decube.client.manual import find_manual_server
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.tls import ClientTls
 from decube.kit.durations import Duration
-from decube.kit.errors import AlreadyExists
+from decube.kit.errors import AlreadyExists, DecubeError
 from decube.kit.imports import import_structlog
+from decube.manual.pages import REFERENCE, site_path
 
 if TYPE_CHECKING:
     from decube.doctor.findings import Finding
+    from decube.doctor.target import Target
 
 app = App(name="doctor", version_flags=[])
 
 _UNHEALTHY: Final = 7
+_MANUAL_TIMEOUT_S: Final = 2.0
 _COLORS: Final = {"ok": "32", "skipped": "2", "warning": "1;33", "error": "1;31"}
 Checks = Annotated[
     str,
@@ -99,15 +104,18 @@ def doctor(
         for found in run_checks(selected, target, timeout.seconds)
     ]
     counts = Counter(finding.severity for finding in findings)
+    manual = _find_manual(target)
     if output == "table":
-        _print_findings(findings)
+        _print_findings(findings, manual)
         print_line(f"\n{_summary(counts['error'], counts['warning'])}")
     if file is not None:
         write_bundle(file, target, findings)
     if output != "table":
         totals = {"errors": counts["error"], "warnings": counts["warning"]}
         written = {"bundle": str(file)} if file else {}
-        print_object({"findings": msgspec.to_builtins(findings), **totals, **written}, output)
+        linked = {"manual": f"{manual}/{site_path('doctor')}"} if manual else {}
+        listed = {"findings": msgspec.to_builtins(findings)}
+        print_object({**listed, **totals, **written, **linked}, output)
     elif file is not None:
         print_line(
             f"wrote {file}: it has no secrets, but names and addresses; read it before you send it"
@@ -121,8 +129,18 @@ def _default_bundle_file() -> Path:
     return Path(f"decube-doctor-{socket.gethostname()}-{SystemClock().now():%Y%m%dT%H%M%SZ}.tar.gz")
 
 
-def _print_findings(findings: Sequence["Finding"]) -> None:
-    """Print one line for each finding, and its remedy below it."""
+def _find_manual(target: "Target") -> str | None:
+    """Return the URL of the checked server, if that responds and serves the manual."""
+    with suppress(DecubeError):
+        if target.api is not None:
+            return find_manual_server(target.api.client(_MANUAL_TIMEOUT_S))
+        if target.login is not None:
+            return find_manual_server(target.login())
+    return None
+
+
+def _print_findings(findings: Sequence["Finding"], server: str | None) -> None:
+    """Print one line for each finding, and below it its remedy and the pages that it names."""
     has_colors = sys.stdout.isatty() and not os.environ.get("NO_COLOR")
     width = max((len(finding.check) for finding in findings), default=0)
     for finding in findings:
@@ -133,6 +151,11 @@ def _print_findings(findings: Sequence["Finding"]) -> None:
         print_line(f"{severity}  {finding.check:<{width}}  {message}")
         if finding.remedy:
             print_line(f"{'':<7}  {'remedy:':>{width}}  {escape_controls(finding.remedy)}")
+        for page in REFERENCE.findall(f"{message} {finding.remedy}") if server else ():
+            print_line(f"{'':<7}  {'manual:':>{width}}  {server}/{site_path(*page)}")
+    if any(finding.remedy for finding in findings):
+        place = f"{server}/{site_path('doctor')}" if server else "`decube manual doctor`"
+        print_line(f"\nThe manual explains these checks: {place}")
 
 
 def _client_of_login(address: str, timeout_s: float) -> RestClient:

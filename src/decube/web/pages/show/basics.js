@@ -62,7 +62,14 @@ export function sentence(text) {
 
 /** Show the text between backticks as code. @param {string} text */
 export function withCommands(text) {
-  return text.split("`").map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
+  return text.split("`").map((part, index) => (index % 2 ? command(part) : part));
+}
+
+/** A command that shows a page of the manual links to that page. @param {string} text */
+function command(text) {
+  const code = html`<code>${text}</code>`;
+  const [, page, section = ""] = /^decube manual ([a-z0-9-]+)(#[\w-]+)?$/.exec(text) ?? [];
+  return page ? html`<a class="manual" href=${`manual/${page}.html${section}`}>${code}</a>` : code;
 }
 
 /** @param {{failure: import("../core/api.js").Failure}} props */

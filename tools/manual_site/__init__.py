@@ -1,0 +1,1 @@
+"""The steps by which `tools/manual.py` turns the pages into a site."""
