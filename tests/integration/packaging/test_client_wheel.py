@@ -32,9 +32,6 @@ if TYPE_CHECKING:
 SUPPORT = ROOT / "tests/support/client_package"
 VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
 DEFAULT_ENCODING = re.compile(r"/decube/\S+ EncodingWarning")
-NEED_THE_CORE = ("kv", "migrate")
-"""They speak etcd's protocol. Their subcommands that do not are in `WORK`."""
-WORK = ("migrate kubernetes",)
 ARGUMENTS = {
     **dict.fromkeys(("apply", "diff", "delete"), "-f 1"),
     **dict.fromkeys(("access off", "replication promote", "replication demote"), "--yes"),
@@ -136,7 +133,7 @@ def test_every_command_runs_or_says_what_to_install(laptop: Laptop) -> None:
         is_rejected = exit_code == 14 and "only decube-client is installed" in errors
         if name.endswith("--help"):
             is_right = exit_code == 0
-        elif is_below(name, (*SERVER_COMMANDS, *NEED_THE_CORE)) and not is_below(name, WORK):
+        elif is_below(name, (*SERVER_COMMANDS, "kv")) or name == "migrate":  # both speak to etcd
             is_right = is_rejected
         else:
             is_right = exit_code not in (None, 1) and not is_rejected
