@@ -42,6 +42,7 @@ TOOLS_ONLY = {"MPL-2.0"}
 # Exceptions that are shipped, with the reason.
 EXCEPTIONS = {
     "certifi": "root certificates, unmodified: the MPL covers only its own files",
+    "fontawesome-icons": "icons of the manual, which carry the attribution that CC BY asks for",
     "foca": "gossip, unmodified: the MPL covers only its own files",
 }
 # Packages whose metadata states no licence, and the one of their LICENSE file.
@@ -154,7 +155,7 @@ def main() -> int:
     bad += [
         f"{library.name}: {library.licence}"
         for library in libraries
-        if not is_allowed(library.licence, PERMISSIVE)
+        if library.name not in EXCEPTIONS and not is_allowed(library.licence, PERMISSIVE)
     ]
     for line in bad:
         print(f"licence not allowed: {line}", file=sys.stderr)

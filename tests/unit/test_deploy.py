@@ -131,7 +131,7 @@ def test_the_image_is_built_from_existing_files() -> None:
             assert rest.partition("=")[2].split()[0] in stages
         elif word == "COPY":
             for source in rest.split()[:-1]:
-                assert (ROOT / source).exists(), source
+                assert any(ROOT.glob(source)), source
                 assert f"!{source}" in ignored, f"{source} does not reach the build"
     targets = re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
     made = [rest.split()[1] for word, rest in instructions() if rest.startswith("make ")]

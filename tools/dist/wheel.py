@@ -6,6 +6,7 @@ import json
 import os
 import sys
 import zipfile
+from itertools import groupby
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -86,11 +87,15 @@ def _record_web_libraries(tree: Path, package: Path) -> Iterator[Component]:
 
 
 def _record_manual_libraries(tree: Path) -> Iterator[Component]:
-    for library in list_libraries():
-        notice = tree / LICENCES / "manual" / library.name / "LICENSE"
-        notice.parent.mkdir(parents=True, exist_ok=True)
-        notice.write_text(library.notice, encoding="utf-8")
-        yield Component(library.name, library.version, library.licence, library.source)
+    # Parts of the theme without a version of their own are one component with it.
+    for source, group in groupby(list_libraries(), key=lambda library: library.source):
+        first, *_ = parts = list(group)
+        directory = tree / LICENCES / "manual" / first.name
+        directory.mkdir(parents=True, exist_ok=True)
+        for part in parts:
+            (directory / f"{part.name}.LICENSE").write_text(part.notice, encoding="utf-8")
+        licences = dict.fromkeys(name for part in parts for name in part.licence.split(" AND "))
+        yield Component(first.name, first.version, " AND ".join(licences), source)
 
 
 def rust_target(architecture: Architecture) -> str:

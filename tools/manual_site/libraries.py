@@ -8,8 +8,14 @@ from typing import Final, NamedTuple
 
 _THEME: Final = "zensical-ui"
 _BUNDLED: Final = re.compile(r"Package: (.+)@(.+)\nLicense: (.+)\n(?:.+\n?)+")
-_ICONS: Final = {"lucide": "ISC AND MIT", "material": "Apache-2.0"}
+_ICONS: Final = {
+    "lucide": ("LICENSE", "ISC AND MIT"),
+    "material": ("LICENSE", "Apache-2.0"),
+    "fontawesome": ("LICENSE.txt", "CC-BY-4.0"),
+}
 """The sets of icons that the theme's templates and style sheets take from."""
+_UNLISTED: Final = ("preact", "preact-signals")
+"""The theme's search is built on them, but its list of libraries lacks them and their versions."""
 
 
 class Library(NamedTuple):
@@ -23,7 +29,7 @@ class Library(NamedTuple):
 
 
 def list_libraries() -> list[Library]:
-    """Return the libraries of the installed theme."""
+    """Return the libraries of the installed theme. Those with the same source are adjacent."""
     theme = distribution(_THEME)
 
     def read(name: str) -> str:
@@ -39,7 +45,11 @@ def list_libraries() -> list[Library]:
     if not bundled:
         raise SystemExit(f"manual: {_THEME} lists its libraries in another format: see {__file__}")
     icons = [
-        Library(f"{name}-icons", theme.version, licence, source, read(f".icons/{name}/LICENSE"))
-        for name, licence in _ICONS.items()
+        Library(f"{name}-icons", theme.version, licence, source, read(f".icons/{name}/{file}"))
+        for name, (file, licence) in _ICONS.items()
     ]
-    return [own, *bundled, *icons]
+    notice = "License: MIT\nCopyright: Jason Miller and the Preact team\n"
+    unlisted = [
+        Library(f"{_THEME}-{name}", theme.version, "MIT", source, notice) for name in _UNLISTED
+    ]
+    return [own, *unlisted, *icons, *bundled]

@@ -52,7 +52,7 @@ def manual(
         decube manual
         decube manual tls
         decube manual backup#etcd-was-emptied-or-restored
-        decube manual rotate certificates
+        decube manual join token
         decube manual --open jobs
     """
     pages = find_pages()
