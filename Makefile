@@ -76,8 +76,9 @@ dist: $(VENV)/.build-tools ## build a self-contained archive and a .deb into dis
 	$(BIN)/python -m tools.dist $(if $(ARCH),--architecture $(ARCH)) $(if $(SOURCES),--sources)
 
 # Not echoed, in case SIGNING_KEY is the key instead of its file.
-release: $(VENV)/.release-tools ## build and check all files of a release in dist/release/: SIGNING_KEY=FILE, ARCH=x86_64
-	@$(BIN)/python -m tools.dist --final $(if $(ARCH),--architecture $(ARCH)) $${SIGNING_KEY:+--signing-key "$$SIGNING_KEY"}
+release: $(VENV)/.release-tools ## build and check all files of a release in dist/release/: SIGNING_KEY=FILE, SOURCES=1, ARCH=x86_64
+	@$(BIN)/python -m tools.dist --final $(if $(ARCH),--architecture $(ARCH)) $(if $(SOURCES),--sources) \
+	  $${SIGNING_KEY:+--signing-key "$$SIGNING_KEY"}
 
 check: build venv ## format, lint, types, layers, licences, generated files, sizes
 	$(BIN)/ruff format --check src tests tools

@@ -42,7 +42,7 @@ jobs:
       - name: Allow the user namespaces of the checks
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       # Without the key, which the build scripts of dependencies could read.
-      - run: make release
+      - run: make release SOURCES=1
       - uses: actions/upload-artifact@v4
         with:
           name: release

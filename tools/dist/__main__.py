@@ -100,7 +100,8 @@ def _build_final(output: Path, arguments: argparse.Namespace) -> list[Path]:
     from tools.dist.final import make_release  # noqa: PLC0415 - it needs the group `release`
 
     names = [arguments.architecture] if arguments.architecture else ARCHITECTURES
-    make_release(output, [ARCHITECTURES[name] for name in names], arguments.signing_key)
+    architectures = [ARCHITECTURES[name] for name in names]
+    make_release(output, architectures, arguments.signing_key, has_sources=arguments.sources)
     return sorted(output.iterdir())
 
 

@@ -55,7 +55,9 @@ _SECRET_KEY_START: Final = b"RWQAAEIy", b"RWRTY0Iy"
 """The algorithms in the second line of a secret key: without a password, and with one."""
 
 
-def make_release(output: Path, architectures: Sequence[Architecture], key: Path | None) -> None:
+def make_release(
+    output: Path, architectures: Sequence[Architecture], key: Path | None, *, has_sources: bool
+) -> None:
     """Build, check and sign. The new files replace the directory `output`. Raises `BuildError`."""
     check_commit(ROOT)
     if key:
@@ -65,7 +67,7 @@ def make_release(output: Path, architectures: Sequence[Architecture], key: Path 
     with locked("release"):
         files = empty_directory(UNCHECKED)
         for architecture in architectures:
-            _build_architecture(files, architecture, commit_time)
+            _build_architecture(files, architecture, commit_time, has_sources=has_sources)
         build_client_wheel(files)
         _write_manual(files, commit_time)
         shutil.copy(ROOT / "deploy/install.sh", files)
@@ -78,6 +80,8 @@ def make_release(output: Path, architectures: Sequence[Architecture], key: Path 
         shutil.rmtree(output, ignore_errors=True)
         output.parent.mkdir(parents=True, exist_ok=True)
         shutil.move(files, output)
+    if not has_sources:
+        print("dist: to give the release to others, the GPL requires SOURCES=1", file=sys.stderr)
     if key:
         sign_checksums(output / _CHECKSUMS, key)
     else:
@@ -140,7 +144,9 @@ def _find_missing_tools(architectures: Sequence[Architecture]) -> Iterator[str]:
     yield from (f"install {name}" for name in ("go", "micromamba") if not shutil.which(name))
 
 
-def _build_architecture(output: Path, architecture: Architecture, commit_time: str) -> None:
+def _build_architecture(
+    output: Path, architecture: Architecture, commit_time: str, *, has_sources: bool
+) -> None:
     with portable_release(architecture, commit_time, is_final=True) as (release, wheel):
         print(f"dist: packing for {architecture.name}", file=sys.stderr)
         shutil.copy(wheel, output)
@@ -148,11 +154,12 @@ def _build_architecture(output: Path, architecture: Architecture, commit_time: s
         roots = (release.directory, image.ensure_base(architecture))
         groups = {name: group for root in roots for name, group in read_components(root).items()}
         write_sbom(release, groups, output)
+        if has_sources:
+            write_sources(release, output)
         write_archive(release, output, is_quick=False)
         write_package(release, output, is_quick=False)
         write_rpm(release, output)
         image.write_image(release, output)
-        write_sources(release, output)
 
 
 def _write_manual(output: Path, commit_time: str) -> None:

@@ -32,7 +32,7 @@ _DATA_DIRECTORY: Final = "var/lib/decube"
 _MEDIA_TYPE: Final = "application/vnd.oci.image."
 _PATH: Final = "/usr/local/bin:/usr/bin:/bin"
 _PROGRAMS: Final = """
-cat chmod cp date df du env find grep gzip head hostname id install kill ln ls mkdir mv nslookup ps
+cat chmod cp date df du env find grep gzip head hostname id kill ln ls mkdir mv nslookup ps
 readlink rm rmdir sed sh sleep stat sync tail tar test touch true uname wc wget
 """
 _FILES: Final = {
@@ -152,7 +152,9 @@ def _normalize(entry: tarfile.TarInfo, seconds: int) -> tarfile.TarInfo:
     owner = USER_ID if entry.name == _DATA_DIRECTORY else 0
     usual_mode = 0o755 if entry.mode & 0o100 else 0o644
     mode = {_DATA_DIRECTORY: 0o700, "tmp": 0o1777}.get(entry.name, usual_mode)
-    return entry.replace(uid=owner, gid=owner, uname="", gname="", mode=mode, mtime=seconds)
+    return entry.replace(
+        uid=owner, gid=owner, uname="", gname="", mode=mode, mtime=seconds, deep=False
+    )
 
 
 def _add_json(layout: Path, kind: str, document: dict[str, Any]) -> dict[str, Any]:

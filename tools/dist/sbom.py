@@ -91,6 +91,8 @@ def _package_url(component: Component, release: Release) -> PackageURL:
         qualifiers["upstream"] = component.source.split("/")[-3]  # Advisories name the source.
     elif kind == "conda":
         qualifiers = {"channel": "conda-forge"}
+    elif kind == "pypi" and f"/{name}/" not in component.source:
+        kind = "generic"  # A part of that package, such as the icons of a theme.
     elif (kind, component.name) == ("golang", "std"):
         name, version = "stdlib", version.removeprefix("go")
     return PackageURL(kind, namespace or None, name, version, qualifiers)
