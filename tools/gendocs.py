@@ -90,7 +90,8 @@ def exit_codes() -> str:
         "\n`decube jobs run --wait` ends with the exit code of the job: 124 after its timeout,\n"
         "and 130 if somebody cancelled it. `decube executor start` has the codes 20 and 22, too.\n"
         "`decube diff` ends with 1 if there are differences. `decube exec` ends with the exit\n"
-        "code of its command.\n"
+        "code of its command. `decube migrate kubernetes`, `migrate start` and `export` end\n"
+        "with 1 if they could not read, copy or start everything.\n"
     )
     return EXIT_HEAD.format(notice=NOTICE) + table + tail
 

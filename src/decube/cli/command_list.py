@@ -157,7 +157,11 @@ _COMMANDS: Final = {
     "Migration and compatibility": {
         "migrate": (
             "migrate.commands",
-            "Move an etcd to DeCube, back, or to another etcd, while clients write.",
+            "Move in from a Kubernetes cluster, or move an etcd while clients write.",
+        ),
+        "export": (
+            "migrate.export",
+            "Write the objects of a cluster as manifests for any Kubernetes cluster.",
         ),
         "pods": ("pods.commands", "Create, read, change and watch pods as flat records."),
     },

@@ -28,6 +28,7 @@ _SYNONYMS: Final = {
     "cordon": "drain NODE",
     "uncordon": "drain --undo NODE",
     "etcd": "kv",
+    "port": "port-forward",
 }
 """What other programs call a top-level command, and subcommands without their group."""
 _VERB_SYNONYMS: Final = (

@@ -55,6 +55,11 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "decube executor start --runtime kubernetes": "it needs the reader's Kubernetes cluster",
     },
     "install.md": {"sudo sh install.sh": _SIGNED},
+    "export.md": {"": "it needs two clusters; see tests/integration/transfer/test_kubernetes.py"},
+    "from-kubernetes.md": {
+        "ssh old": "it needs ssh; see tests/integration/containers/test_migrated_volumes.py",
+        "": "it needs two clusters; see tests/integration/transfer/test_kubernetes.py",
+    },
     "jobs.md": {"decube jobs runs --state in_doubt": "its commands are alternatives for one run"},
     "nodes.md": {
         "kubectl get csinodes": "see tests/integration/containers/test_csi_programs.py",

@@ -1,1 +1,1 @@
-"""`decube migrate`: moves an etcd to DeCube, back, or to another etcd."""
+"""`decube migrate` and `decube export`: move an etcd or a Kubernetes cluster, in or out."""

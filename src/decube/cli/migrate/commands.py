@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 from cyclopts import App, Parameter
 
+from decube.cli.migrate.kubernetes import kubernetes
 from decube.cli.migrate.options import (
     MigrationScope,
     SourceOptions,
@@ -19,6 +20,7 @@ from decube.cli.migrate.options import (
     read_passwords,
 )
 from decube.cli.migrate.output import MigrationPrinter
+from decube.cli.migrate.switch import start, volume
 from decube.cli.options import OUTPUT
 from decube.cli.terminal.confirmation import Yes
 from decube.cli.terminal.errors import INTERRUPTED, report
@@ -29,6 +31,9 @@ if TYPE_CHECKING:
     from decube.store.remote import RemoteOptions
 
 app = App(name="migrate", version_flags=[])
+app.command(kubernetes)
+app.command(volume)
+app.command(start)
 
 
 @app.default
@@ -43,7 +48,10 @@ def migrate(
     yes: Yes = False,
     output: Annotated[Literal["table", "json"], OUTPUT] = "table",
 ) -> int:
-    """Move an etcd to DeCube, back, or to another etcd, while clients write.
+    """Move in from a Kubernetes cluster, or move an etcd while clients write.
+
+    `decube migrate kubernetes` copies the workloads of k3s or another cluster.
+    Without a subcommand, an etcd moves to DeCube, back, or to another etcd.
 
     Both URLs are etcd ports, of DeCube or of etcd 3.4 to 3.7. The target must be
     empty, at least below the given prefix. All keys and leases are copied and
@@ -58,6 +66,7 @@ def migrate(
 
     For example:
 
+        decube migrate kubernetes --from k3s.yaml --dry-run
         decube migrate --from http://etcd:2379 --to http://decube:2379
         decube migrate --from http://etcd:2379 --to http://decube:2379 --dry-run
         decube migrate --from http://a:2379 --to http://b:2379 --copy-only

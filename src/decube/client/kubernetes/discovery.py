@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.client.kubernetes.resource import Object, Resource
-from decube.kit.errors import NotFound
+from decube.kit.errors import NotFound, Unimplemented
 from decube.kit.text import closest_match
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from decube.client.kubernetes.client import KubernetesClient
 
@@ -49,8 +49,10 @@ class ApiResource(NamedTuple):
 class ResourceMapper:
     """Maps names and objects to the resources of a server, like a `RESTMapper`."""
 
-    def __init__(self, kinds: list[ApiResource]) -> None:
+    def __init__(self, kinds: list[ApiResource], stale: Sequence[str] = ()) -> None:
+        """`stale` has the group versions whose extension server does not respond."""
         self._kinds = kinds
+        self.stale = stale
 
     def named(self, argument: str) -> list[ApiResource]:
         """Resolve a resource name such as `deploy` or `deployments.apps`, or a category (`all`).
@@ -85,17 +87,23 @@ class ResourceMapper:
 
 async def discover_resources(api: KubernetesClient) -> ResourceMapper:
     """Read a server's resources through aggregated discovery."""
-    kinds = []
+    kinds, stale = [], []
     for path in ("/api", "/apis"):
         discovery = await api.call("GET", path, accept=_ACCEPT)
+        if "items" not in discovery:
+            raise Unimplemented("the server has no aggregated discovery: it is older than 1.27")
         for group in discovery["items"]:
             for version in group["versions"]:
                 name = group["metadata"].get("name", "")
                 api_version = f"{name}/{version['version']}" if name else version["version"]
                 kinds += [
-                    _parse_resource(api_version, entry) for entry in version.get("resources") or ()
+                    _parse_resource(api_version, entry)
+                    for entry in version.get("resources") or ()
+                    if entry.get("responseKind")  # not if it has only subresources
                 ]
-    return ResourceMapper(kinds)
+                if version.get("freshness") == "Stale":
+                    stale.append(api_version)
+    return ResourceMapper(kinds, stale)
 
 
 def resources_of_crd(crd: Object) -> list[ApiResource]:

@@ -51,7 +51,13 @@ ACCEPTED = {
     "only for the first start": ("agent --server", "agent --token"),
     "rejected by the command": ("--cp-host",),
 }
-NOT_IN_ALL_NAMESPACES = {"access grant --namespace", "access revoke --namespace"}
+NOT_IN_ALL_NAMESPACES = {
+    "access grant --namespace",
+    "access revoke --namespace",
+    "export --namespace",
+    "migrate kubernetes --namespace",
+    "migrate start --namespace",
+}
 
 
 def arguments_below(group: App, path: str = "") -> Iterator[tuple[str, Argument]]:

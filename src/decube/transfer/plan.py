@@ -1,0 +1,128 @@
+"""The plan of a migration: what happens to each object, given both clusters."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from decube.client.kubernetes.discovery import resources_of_crd
+from decube.kit.errors import Invalid
+from decube.transfer.changes import Action, Copy, decide
+from decube.transfer.compatibility import Surroundings, find_warnings, why_not_served
+from decube.transfer.holds import release_patch
+from decube.transfer.items import CLAIM, CRD, DATA, SOURCE_HASH, Inventory, Item, Key, Note
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator, Mapping
+
+    from decube.client.kubernetes.resource import Resource
+    from decube.transfer.copies import Copies, Options
+    from decube.transfer.volumes import DataMove
+
+SAME_CLUSTER: Final = "the source and the target are the same cluster"
+SAME_CLUSTER_HINT: Final = (
+    "select DeCube with --address or --kubeconfig; is KUBECONFIG set to the source?"
+)
+
+
+@dataclass
+class Target:
+    """What is known about the target. `rejections` and `warnings` come from requests to it."""
+
+    served: set[Resource]
+    items: dict[Key, Item] = field(default_factory=dict)
+    unread_types: set[str] = field(default_factory=set)
+    rejections: dict[Key, str] = field(default_factory=dict)
+    warnings: list[Note] = field(default_factory=list)
+
+
+@dataclass(frozen=True)
+class Plan:
+    """All that a user is told before the first write. `blocked` objects cannot be copied."""
+
+    copies: Copies
+    actions: dict[Key, Action]
+    blocked: dict[Key, str]
+    conflicts: list[Note]
+    warnings: list[Note]
+    held: list[Copy]
+    moves: list[DataMove]
+    unread: list[Note]
+
+    @property
+    def writes(self) -> list[Key]:
+        """The objects that a run changes, in their order."""
+        idle = (Action.NONE, Action.CONFLICT)
+        return [key for key, action in self.actions.items() if action not in idle]
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether a run can bring everything over."""
+        return not (self.unread or self.blocked or self.conflicts)
+
+
+def make_plan(source: Inventory, copies: Copies, target: Target, options: Options) -> Plan:
+    """Compare the copies with the target. Raises `Invalid` if that is the source."""
+    uids = {item.uid for item in source.items}
+    if any(item.uid in uids for item in target.items.values()):
+        raise Invalid(SAME_CLUSTER, hint=SAME_CLUSTER_HINT)
+    served = set(target.served)
+    actions: dict[Key, Action] = {}
+    blocked: dict[Key, str] = {}
+    conflicts, held = [], []
+    for copy in copies.all:
+        current = target.items.get(copy.key)
+        if reason := _why_blocked(copy, target, served, blocked):
+            blocked[copy.key] = reason
+            continue
+        action = actions[copy.key] = decide(copy, current, overwrite=options.overwrite)
+        if current is not None and action is Action.CONFLICT:
+            conflicts.append(Note(str(copy.key), why_in_conflict(current)))
+        elif copy.key.type == CRD:
+            served |= {kind.resource for kind in resources_of_crd(copy.manifest.obj)}
+        if copy.hold if current is None else release_patch(current):
+            held.append(copy)
+    nodes = [item for item in target.items.values() if item.type == "Node"]
+    surroundings = Surroundings({*target.items, *actions}, nodes, target.unread_types)
+    warnings = [*copies.warnings, *target.warnings]
+    for copy in copies.all:
+        if copy.key in actions:
+            warnings += find_warnings(copy, surroundings)
+    moves = list(_remaining_moves(copies, target, actions, {copy.key for copy in held}))
+    return Plan(copies, actions, blocked, conflicts, warnings, held, moves, source.unread)
+
+
+def why_in_conflict(current: Item) -> str:
+    """Return why the target's object is not overwritten."""
+    if SOURCE_HASH in current.annotations:
+        return "changed in both clusters since it was copied"
+    return "the target has a different one of its own"
+
+
+def missing_prerequisite(copy: Copy, missing: Collection[Key]) -> str:
+    """Return the reason if the namespace or an owner of an object is not copied, or else ""."""
+    for key in (Key("Namespace", "", copy.key.namespace), *copy.owners):
+        if key in missing:
+            return f"it needs {key}"
+    return ""
+
+
+def _why_blocked(
+    copy: Copy, target: Target, served: Collection[Resource], blocked: Collection[Key]
+) -> str:
+    current = target.items.get(copy.key)
+    if copy.manifest.kind.resource not in served:
+        return why_not_served(copy.manifest)
+    if current is not None and current.get("metadata", "deletionTimestamp"):
+        return "it is being deleted in the target"
+    return target.rejections.get(copy.key) or missing_prerequisite(copy, blocked)
+
+
+def _remaining_moves(
+    copies: Copies, target: Target, actions: Mapping[Key, Action], held: Collection[Key]
+) -> Iterator[DataMove]:
+    for move in copies.moves:
+        current = target.items.get(move.key)
+        is_pending = current is None or current.annotations.get(DATA) == "pending"
+        if move.key in actions and (is_pending if move.key.type == CLAIM else move.key in held):
+            yield move

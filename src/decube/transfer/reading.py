@@ -1,0 +1,134 @@
+"""Reads all objects of a cluster, with GET requests only.
+
+A resource that cannot be read is named in the result: it is never taken for an empty one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from decube.client.kubernetes.discovery import discover_resources
+from decube.client.kubernetes.errors import TRANSIENT_ERRORS
+from decube.kit.errors import Compacted, DecubeError, Denied, NotFound, Unauthenticated
+from decube.transfer.exclusions import is_worth_reading
+from decube.transfer.items import CRD, Inventory, Item, Note, type_of
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.discovery import ApiResource
+
+T = TypeVar("T")
+_CONCURRENCY: Final = 8
+_RETRY_DELAYS_S: Final = (0.2, 1.0)
+
+
+async def read_inventory(
+    api: KubernetesClient, namespaces: Sequence[str] = (), skipped_types: Collection[str] = ()
+) -> Inventory:
+    """Read the cluster-scoped objects, and those of some or all namespaces.
+
+    Raises `NotFound` for a missing namespace, and `DecubeError` if discovery fails.
+    """
+    served = await discover_resources(api)
+    reader = _Reader(api)
+    reader.unread += [Note(name, "its API server does not respond") for name in served.stale]
+    versions: dict[str, list[ApiResource]] = {}
+    for kind in served:
+        if is_worth_reading(kind) and type_of(kind) not in skipped_types:
+            versions.setdefault(type_of(kind), []).append(kind)
+    if namespaces:
+        namespace_kind = versions.pop("Namespace")[0]
+        for name in namespaces:
+            await reader.read_namespace(namespace_kind, name)
+    for kind in versions.pop(CRD, [])[:1]:
+        await reader.read(kind, "")
+    # The stored version needs no conversion webhook, which does not run yet in the target.
+    stored = {
+        (f"{crd.get('spec', 'group')}/{version['name']}", crd.get("spec", "names", "plural"))
+        for crd in reader.items
+        for version in crd.get("spec", "versions") or ()
+        if version["storage"]
+    }
+    kinds = [
+        max(choices, key=lambda kind: (kind.resource.api_version, kind.plural) in stored)
+        for choices in versions.values()
+    ]
+    scopes = [
+        (kind, namespace)
+        for kind in kinds
+        for namespace in (namespaces if namespaces and kind.is_namespaced else [""])
+    ]
+    await for_each(scopes, lambda scope: reader.read(*scope))
+    return Inventory(sorted(reader.items, key=lambda item: item.key), sorted(reader.unread))
+
+
+async def list_items(api: KubernetesClient, kind: ApiResource, namespace: str = "") -> list[Item]:
+    """List the objects of a resource, again if that fails for a moment. Raises `DecubeError`."""
+    delays_s = list(_RETRY_DELAYS_S)
+    while True:
+        try:
+            objects, _ = await api.list(kind.resource, {}, namespace)
+        except (*TRANSIENT_ERRORS, Compacted):
+            if not delays_s:
+                raise
+            await asyncio.sleep(delays_s.pop(0))
+        else:
+            return [Item(kind, obj) for obj in objects]
+
+
+async def get_item(api: KubernetesClient, like: Item) -> Item | None:
+    """Return the cluster's object with the key of another. Raises `DecubeError`."""
+    try:
+        return like.with_object(await api.call("GET", like.path()))
+    except NotFound:
+        return None
+
+
+async def for_each(values: Iterable[T], work: Callable[[T], Awaitable[None]]) -> None:
+    """Do work for several values at a time. The first error cancels the rest, and is raised."""
+    remaining = iter(values)
+
+    async def worker() -> None:
+        for value in remaining:
+            await work(value)
+
+    try:
+        async with asyncio.TaskGroup() as group:
+            for _ in range(_CONCURRENCY):
+                group.create_task(worker(), name="transfer")
+    except* DecubeError as errors:
+        raise errors.exceptions[0] from None
+
+
+class _Reader:
+    def __init__(self, api: KubernetesClient) -> None:
+        self._api = api
+        self.items: list[Item] = []
+        self.unread: list[Note] = []
+
+    async def read(self, kind: ApiResource, namespace: str) -> None:
+        subject = f"{kind.plural}.{kind.group}".rstrip(".")
+        place = f" in {namespace}" if namespace else ""
+        try:
+            found = await list_items(self._api, kind, namespace)
+        except Unauthenticated:
+            raise
+        except Denied:
+            is_too_wide = kind.is_namespaced and not namespace
+            scope = " in all namespaces; try --namespace" if is_too_wide else place
+            self.unread.append(Note(subject, f"this user may not list them{scope}"))
+        except DecubeError as error:
+            self.unread.append(Note(subject + place, error.message))
+        else:
+            self.items += found
+
+    async def read_namespace(self, kind: ApiResource, name: str) -> None:
+        try:
+            obj = await self._api.get(kind.resource, "", name)
+        except Denied:
+            self.unread.append(Note(f"namespace {name}", "this user may not read its labels"))
+            obj = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
+        self.items.append(Item(kind, obj))
