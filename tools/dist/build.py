@@ -12,7 +12,6 @@ from tools.dist.layers import CACHE, BuildError
 from tools.dist.portability import find_portability_problems
 from tools.dist.release import assemble_release
 from tools.dist.wheel import add_wheel, build_wheel
-from tools.wheel_version import stamp
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -28,7 +27,7 @@ def portable_release(
     """Yield a release and its wheel, in a temporary directory. Raises `BuildError`."""
     CACHE.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix=".partial-", dir=CACHE) as scratch:
-        wheel = stamp(build_wheel(Path(scratch), architecture, time), None if is_final else time)
+        wheel = build_wheel(Path(scratch), architecture, None if is_final else time)
         add_decube = partial(add_wheel, wheel=wheel, architecture=architecture)
         release = assemble_release(Path(scratch), architecture, time, add_decube, is_final=is_final)
         if problems := list(find_portability_problems(release.directory, architecture)):

@@ -85,10 +85,15 @@ def check_programs(release: Path, architecture: Architecture) -> None:
     """Start each bundled program, and load each compiled module of Python."""
     _announce(f"the programs for {architecture.name}")
     paths = [path for project in PROJECTS for path in project.programs]
-    paths += [f"libexec/{name}" for name in ("nft", "ip", "bridge", "conntrack")]
+    paths += ["libexec/ip", "libexec/bridge"]
     commands = [
         f"{path} {_OTHER_VERSION_OPTIONS.get(Path(path).name, '--version')}" for path in paths
     ]
+    for name in ("nft", "conntrack"):
+        if architecture == host_architecture():
+            commands += [f"libexec/{name} --version"]
+        else:  # They begin with a socket of netfilter, which QEMU does not emulate.
+            commands += [f"lib/ld.so --inhibit-cache --library-path lib --list lib/bin/{name}"]
     commands += [f"{interpreter.EXECUTABLE} -I -c '{_LOAD_MODULES}'"]
     script = "\n".join([f"cd /{image.RELEASE_DIRECTORY}", *commands])
     _run_release(release, architecture, "sh", "-exc", script)

@@ -8,12 +8,11 @@ import sys
 import zipfile
 from itertools import groupby
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from tools import web_libraries
 from tools.dist import interpreter
 from tools.dist.architectures import MANYLINUX
-from tools.dist.archive import epoch_seconds
 from tools.dist.components import (
     LICENCES,
     Component,
@@ -25,27 +24,31 @@ from tools.dist.components import (
 from tools.dist.layers import CACHE, ROOT, locked, run
 from tools.dist.zig import ensure_zig
 from tools.manual_site.libraries import list_libraries
+from tools.wheel_version import stamp
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from tools.dist.architectures import Architecture
 
+_FIXED_TIME_S: Final = "1799093298"
+"""With the commit's time, cargo would rebuild the C libraries and most crates for each commit."""
 
-def build_wheel(output: Path, architecture: Architecture, time: str) -> Path:
-    """Build the wheel, with the time in its version, into a directory, and return its path."""
+
+def build_wheel(output: Path, architecture: Architecture, time: str | None) -> Path:
+    """Build the wheel into a directory, and return its path. `time` goes into its version."""
     programs = (Path(sys.executable).parent, ensure_zig().parent, os.environ["PATH"])
     variables = {
         "CARGO_TARGET_DIR": str(CACHE / "cargo"),  # another linker would invalidate `make build`
         "PATH": os.pathsep.join(map(str, programs)),
-        "SOURCE_DATE_EPOCH": str(epoch_seconds(time)),
+        "SOURCE_DATE_EPOCH": _FIXED_TIME_S,
     }
     options = ("--zig", "--compatibility", MANYLINUX, "--target", rust_target(architecture))
     with locked("cargo"):
         print(f"dist: building the wheel for {architecture.name}", file=sys.stderr)
         backend = ROOT / "tools/build_backend.py"
         printed = run(sys.executable, backend, output, *options, variables=variables)
-    return Path(printed.splitlines()[-1])
+    return stamp(Path(printed.splitlines()[-1]), time)
 
 
 def add_wheel(tree: Path, wheel: Path, architecture: Architecture) -> None:
