@@ -52,10 +52,8 @@ def add_machine(lab: Lab, *downloads: Path) -> RootShell:
 
 def test_the_script_installs_machines_that_accept_only_signed_upgrades(tmp_path: Path) -> None:
     with Lab(tmp_path) as lab, serving(lab, tmp_path / "published") as url:
-        release, signer = (
-            build_release(tmp_path / "published", has_archive=True),
-            Signer(lab.media, "minisign"),
-        )
+        release = build_release(tmp_path / "published", has_archive=True)
+        signer = Signer(lab.media, "minisign")
         assert release.archive
         write_checksums(release.archive)
         signer.sign(release.archive.parent)
@@ -76,8 +74,9 @@ def test_the_script_installs_machines_that_accept_only_signed_upgrades(tmp_path:
             assert f"upgrades are verified with the release keys {signer.id}" in found
 
         (source := copy_source(tmp_path)).joinpath("newer.py").touch()
-        newer = build_release(lab.media, source=source, has_archive=True)
+        newer = build_release(lab.media, source=source, has_archive=True, has_deb=True)
         assert newer.archive
+        assert newer.deb
         write_checksums(newer.archive)
         assert "accepts only signed releases" in upgrade(node, newer, "--force")["reason"]
         (successor := Signer(lab.media, "successor")).sign(lab.media)
@@ -87,6 +86,10 @@ def test_the_script_installs_machines_that_accept_only_signed_upgrades(tmp_path:
         guide = Guide("upgrade.md", tmp_path)
         guide.placeholders["minisign.pub"] = "/media/successor.pub"
         guide.run("sudo decube upgrade --release-key", second)
+        assert upgrade(node, newer, "--dry-run")["outcome"] == "planned"
         result = upgrade(node, newer)
         assert (result["outcome"], selected_release(node)) == ("succeeded", newer.id), result
         assert upgrade(node, options="--rollback")["outcome"] == "succeeded"
+
+        server.run(f"dpkg --install /media/{newer.deb.name}; decube upgrade /opt/decube/package")
+        assert selected_release(server) == newer.id
