@@ -1,4 +1,4 @@
-"""The command `decube` of the last release: that commit's Python code, with today's Rust."""
+"""The command `decube` of the release a9347073: that commit's Python code, with today's Rust."""
 
 from __future__ import annotations
 
