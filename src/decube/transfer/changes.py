@@ -68,6 +68,8 @@ class Copy:
     status: Object | None = None
     hold: str = ""
     awaits_data: bool = False
+    claims: tuple[Key, ...] = ()
+    """Without these, a StatefulSet would create empty ones."""
 
     @property
     def key(self) -> Key:
@@ -210,7 +212,7 @@ def _is_equivalent(manifest: Item, current: Item) -> bool:
     # When Helm supersedes a revision, it replaces the Secret, and so drops the fingerprints.
     if (deployed := _helm_deployment_time(manifest)) is not None:
         return deployed == _helm_deployment_time(current)
-    return _content(clean(released(current))) == _content(clean(manifest))
+    return is_blank(manifest) or _content(clean(released(current))) == _content(clean(manifest))
 
 
 def _helm_deployment_time(secret: Item) -> object:

@@ -107,7 +107,11 @@ def plan_copies(source: Inventory, options: Options, default_classes: Collection
     ]
     awaiting_data = {move.key for move in moves}
     moves += [move for item in items for move in host_path_moves(item)]
-    holds = _find_holds(by_key, owners, hold_all=options.hold_all)
+    claims: dict[str, list[str]] = {}
+    for item in items:
+        if item.type == CLAIM and item.get("spec", "volumeName"):
+            claims.setdefault(item.namespace, []).append(item.name)
+    holds = _find_holds(by_key, owners, claims, hold_all=options.hold_all)
 
     def copy_of(item: Item) -> Copy:
         manifest = with_mapped_classes(manifest_of(item, by_key), options.storage_classes)
@@ -117,7 +121,9 @@ def plan_copies(source: Inventory, options: Options, default_classes: Collection
         references = {owner["uid"]: owner for owner in item.owners}
         kept = {key: references[by_key[key].uid] for key in owners[item.key]}
         hold, status = holds.get(item.key, ""), portable_status(item)
-        return Copy(item, manifest, kept, status, hold, item.key in awaiting_data)
+        used = claims_of(item, claims.get(item.namespace, ())) if item.pod_spec else []
+        needed = tuple(Key(CLAIM, item.namespace, name) for name in used)
+        return Copy(item, manifest, kept, status, hold, item.key in awaiting_data, needed)
 
     position = positions(items, owners)
     items.sort(key=lambda item: (position[item.key], item.key))
@@ -148,15 +154,14 @@ def _find_owners(items: Sequence[Item]) -> tuple[dict[Key, list[Key]], list[Note
 
 
 def _find_holds(
-    items: Mapping[Key, Item], owners: Mapping[Key, list[Key]], *, hold_all: bool
+    items: Mapping[Key, Item],
+    owners: Mapping[Key, list[Key]],
+    claims: Mapping[str, list[str]],
+    *,
+    hold_all: bool,
 ) -> dict[Key, str]:
-    """Return the workloads that must not start yet, each with the reason."""
-    claims: dict[str, list[str]] = {}
-    with_data = []
-    for item in items.values():
-        if item.type == CLAIM and item.get("spec", "volumeName"):
-            claims.setdefault(item.namespace, []).append(item.name)
-            with_data.append(item.key)
+    """Return the workloads that must not start yet, each with the reason. `claims` are bound."""
+    with_data = [Key(CLAIM, namespace, name) for namespace in claims for name in claims[namespace]]
     workloads = [
         item
         for item in items.values()

@@ -79,7 +79,7 @@ _RULES_OF_USERS: Final = ("NetworkPolicy", "IngressRoute", "Middleware", "Ingres
 _BUILT_IN: Final = "every cluster has its own"
 _OF_CONTROLLERS: Final = "controllers create them again"
 _BUILT_IN_NAMES: Final = {
-    "Service": r"default/kubernetes",
+    "Service": r"default/kubernetes|kube-system/kube-dns",
     "Endpoints": r"default/kubernetes",
     "EndpointSlice.discovery.k8s.io": r"default/kubernetes",
     "ConfigMap": r".*/kube-root-ca\.crt|kube-public/cluster-info"

@@ -100,8 +100,8 @@ def why_in_conflict(current: Item) -> str:
 
 
 def missing_prerequisite(copy: Copy, missing: Collection[Key]) -> str:
-    """Return the reason if the namespace or an owner of an object is not copied, or else ""."""
-    for key in (Key("Namespace", "", copy.key.namespace), *copy.owners):
+    """Return the reason if an object's namespace, owner or claim is not copied, or else ""."""
+    for key in (Key("Namespace", "", copy.key.namespace), *copy.owners, *copy.claims):
         if key in missing:
             return f"it needs {key}"
     return ""

@@ -70,10 +70,13 @@ class Writer:
     async def run(self, plan: Plan, on_progress: Callable[[float, float], None]) -> Outcome:
         """Write all copies. Raises `Unavailable` and `Unauthenticated`; the rest is per object."""
         outcome, writes = self._outcome, set(plan.writes)
+        missing: set[Key] = set()
 
         async def write(copy: Copy) -> None:
-            if reason := missing_prerequisite(copy, outcome.failed) or await self._write(copy):
+            if reason := missing_prerequisite(copy, missing) or await self._write(copy):
                 outcome.failed[copy.key] = reason
+                if copy.key not in self._uids:  # A partial copy can already own others.
+                    missing.add(copy.key)
             else:
                 outcome.written.append(copy.key)
             on_progress(len(outcome.written) + len(outcome.failed), len(writes))
@@ -115,7 +118,7 @@ class Writer:
             patch = changes.update_patch(copy, current, self._uids)
             current = await self._finish(copy, await patch_item(self._api, current, patch))
         if changes.is_partial(current):
-            return "its field managers need its conversion webhook: migrate again when that runs"
+            return "it is copied, but its field managers need its conversion webhook to run"
         return why_in_conflict(current) if action is Action.CONFLICT else ""
 
     async def _finish(self, copy: Copy, current: Item) -> Item:

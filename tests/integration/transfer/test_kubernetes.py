@@ -178,17 +178,69 @@ def test_what_cannot_be_read_is_named(source: Clients, target: Orchestrator) -> 
         return subjects(json.loads(cli(*migrate, "-n=shop", "--dry-run").stdout)["unread"])
 
     wait_until(lambda: "broken.example.com/v1" in unread(), "discovery has the broken API")
-    done = cli(*migrate, "-n=shop", "--yes")
+    # The target's user is the administrator of one namespace.
+    new = Clients(target.kubeconfig)
+    new.kubectl("create namespace shop")
+    new.kubectl("create serviceaccount member -n shop")
+    new.kubectl(
+        "create rolebinding member -n shop --clusterrole=admin --serviceaccount=shop:member"
+    )
+    member = str(new.kubeconfig_of_account("shop", "member", current="old"))
+    done = cli(*migrate, "-n=shop", "--yes", "--kubeconfig", member)
     source.kubectl("delete apiservice v1.broken.example.com")
     assert done.returncode == 1
     result = json.loads(done.stdout)
     assert {"secrets", "persistentvolumes"} <= subjects(result["unread"])
-    assert result["failed"] == []
-    assert "Deployment/shop" in Clients(target.kubeconfig).objects("deploy -n shop")
+    assert subjects(result["failed"]) == {"namespace shop"}, "only its label cannot be written"
+    assert "Deployment/shop" in new.objects("deploy -n shop")
 
     same = cli(*migrate, "-n=shop", "--kubeconfig", other_address(source.kubeconfig))
     assert same.returncode == 2
     assert "are the same cluster" in same.stderr
+
+
+@pytest.mark.timeout(300)
+def test_an_owner_that_waits_for_its_conversion_webhook_keeps_its_dependents(
+    source: Clients, target: Orchestrator
+) -> None:
+    """Its dependents were left out, so that its operator would have made new ones."""
+    version = {"served": True, "schema": {"openAPIV3Schema": {"type": "object"}}}
+    spec = {
+        "group": "example.com",
+        "scope": "Namespaced",
+        "names": {"plural": "things", "kind": "Thing"},
+        "versions": [{**version, "name": name, "storage": name == "v1"} for name in ("v1", "v2")],
+    }
+    crd = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition"}
+    source.kubectl("create namespace things")
+    create(source, {**crd, "metadata": {"name": "things.example.com"}, "spec": spec})
+    source.kubectl("wait crd/things.example.com --for=condition=Established")
+    thing = {"apiVersion": "example.com/v2", "kind": "Thing"}
+    metadata = {"name": "one", "namespace": "things", "labels": {"a": "b"}}
+    uid = create(source, {**thing, "metadata": metadata})
+    owned = {**metadata, "ownerReferences": [{**thing, "name": "one", "uid": uid}]}
+    create(source, {"apiVersion": "v1", "kind": "ConfigMap", "metadata": owned})
+    service = {"service": {"namespace": "things", "name": "missing"}}
+    webhook = {"conversionReviewVersions": ["v1"], "clientConfig": service}
+    patch = {"spec": {"conversion": {"strategy": "Webhook", "webhook": webhook}}}
+    source.kubectl("patch crd things.example.com --type=merge -p", json.dumps(patch))
+
+    cli, new = InnerCli({"DECUBE_ADDRESS": target.rest_address}), Clients(target.kubeconfig)
+    migrate = ("migrate", "kubernetes", "--from", str(source.kubeconfig), "-n=things", "--yes")
+    assert "field managers need its conversion webhook" in cli(*migrate).stdout
+    assert new.objects("cm -n things")["ConfigMap/one"]["metadata"]["ownerReferences"]
+
+    # As good as a webhook that has started.
+    working = json.dumps({"spec": {"conversion": {"strategy": "None", "webhook": None}}})
+    for cluster in (source, new):
+        cluster.kubectl("patch crd things.example.com --type=merge -p", working)
+    wait_until(lambda: "Failed" not in cli(*migrate).stdout, "the field managers are copied")
+    (entry,) = new.objects("things -n things")["Thing/one"]["metadata"]["managedFields"]
+    assert entry["manager"] == "kubectl-create"
+
+
+def create(cluster: Clients, obj: dict[str, Any]) -> str:
+    return cluster.kubectl("create -o jsonpath={.metadata.uid} -f -", given=json.dumps(obj))
 
 
 def other_address(kubeconfig: Path) -> str:

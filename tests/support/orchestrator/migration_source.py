@@ -49,17 +49,19 @@ class Clients:
             f"{obj['kind']}/{obj['metadata']['name']}": obj for obj in found.get("items", [found])
         }
 
-    def kubeconfig_of_account(self, namespace: str, name: str) -> Path:
+    def kubeconfig_of_account(self, namespace: str, name: str, current: str = "") -> Path:
         """Write a kubeconfig whose context `old` gets a ServiceAccount's token from a plugin."""
         version = "client.authentication.k8s.io/v1"
         token = self.kubectl(f"create token {name} -n {namespace}").strip()
         credential = {"apiVersion": version, "kind": "ExecCredential", "status": {"token": token}}
         plugin = {"apiVersion": version, "interactiveMode": "Never", "command": "echo"}
-        config = json.loads(self.kubeconfig.read_text())
+        config = json.loads(self.kubectl("config view --raw -o json"))
+        cluster = config["clusters"][0]["name"]
         config["users"] = [
             {"name": "old", "user": {"exec": {**plugin, "args": [json.dumps(credential)]}}}
         ]
-        config["contexts"] = [{"name": "old", "context": {"cluster": "one", "user": "old"}}]
+        config["contexts"] = [{"name": "old", "context": {"cluster": cluster, "user": "old"}}]
+        config["current-context"] = current
         file = self.kubeconfig.with_name(f"{name}.kubeconfig")
         file.write_text(json.dumps(config))
         return file

@@ -200,6 +200,13 @@ def test_an_object_without_its_resource_is_blocked_with_its_dependents() -> None
     assert reasons[1] == "it needs ingressroute.traefik.io a/route"
 
 
+def test_a_workload_is_not_copied_without_its_claim() -> None:
+    data, server = claim("data"), workload("StatefulSet a/server", volumes=using("data"))
+    target = Target({data.kind.resource, server.kind.resource}, rejections={data.key: "invalid"})
+    blocked = plan_of(data, server, target=target).blocked
+    assert blocked[server.key] == "it needs persistentvolumeclaim a/data"
+
+
 def test_a_target_with_an_object_of_the_source_is_rejected() -> None:
     same = item("ConfigMap a/b")
     with pytest.raises(Invalid, match="same cluster"):
