@@ -317,3 +317,10 @@ def test_only_a_wide_job_batches_the_changes_of_its_pods() -> None:
     pods = [pod(item, f"p{number}", "Running") for number in range(600)]
     assert plan(item, *pods[:3]).debounce_s < 0.01
     assert plan(item, *pods).debounce_s == 1
+
+
+def test_a_stale_plan_does_not_reopen_a_finished_job() -> None:
+    """It replaced the status that a migration had copied, and the Job ran again."""
+    (update,) = (step for step in plan(job(suspend=True)).steps if isinstance(step, UpdateStep))
+    finished = job({"conditions": [{"type": "Complete", "status": "True"}], "succeeded": 3})
+    assert update.mutate(finished) == finished

@@ -26,9 +26,9 @@ from decube.controllers.runtime.plan import (
     DeleteStep,
     EventToRecord,
     ReconcilePlan,
+    UpdateStep,
     attach_events_to_api_write,
     plan_finalizer_removal,
-    plan_status_update,
     plan_update,
     shortest_requeue_delay_s,
     warning_event,
@@ -122,7 +122,7 @@ class JobController(Controller[Job]):
             actions = JobPodPlan(requeue_after_s=actions.requeue_after_s)
         status = _new_job_status(tracker, actions, outcome, snapshot)
         if status != job.get("status"):
-            update, event = plan_status_update(job, status), _job_transition_event(job, status)
+            update, event = _plan_status_update(job, status), _job_transition_event(job, status)
             update = replace(update, reports_other_writes=bool(actions.steps))
             steps.append(attach_events_to_api_write(update, on_success=event))
         deadline_s = None if outcome else seconds_until_active_deadline(tracker, snapshot.now)
@@ -142,6 +142,15 @@ class JobController(Controller[Job]):
         succeeded = (pod for pod in tracker.pods if phase_of(pod) == "Succeeded")
         record.add_finished_pods(succeeded, filter(tracker.is_pod_failed, pods))
         return record
+
+
+def _plan_status_update(job: Job, status: JobStatus) -> UpdateStep[Job]:
+    """Replace the status, unless the Job has finished since it was cached: it would run again."""
+
+    def mutate(current: Job) -> Job:
+        return current if job_finished_condition(current) else {**current, "status": status}
+
+    return plan_update(job, mutate, "status")
 
 
 def _job_transition_event(job: Job, status: JobStatus) -> EventToRecord | None:
