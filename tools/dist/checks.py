@@ -11,6 +11,7 @@ import os
 import sys
 import tempfile
 import zipfile
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -20,7 +21,16 @@ from tools.dist.archive import sha256_of
 from tools.dist.deb import PACKAGE_DIRECTORY
 from tools.dist.dependencies import uv_program
 from tools.dist.go_programs import PROJECTS
-from tools.dist.layers import CACHE, HERE, BuildError, copy_file, copy_tree, regular_files, run
+from tools.dist.layers import (
+    CACHE,
+    HERE,
+    BuildError,
+    copy_file,
+    copy_tree,
+    regular_files,
+    run,
+    run_concurrently,
+)
 from tools.dist.release import VERSION
 from tools.dist.sandbox import run_as_root, run_in_root
 
@@ -62,15 +72,19 @@ def check_files(files: Path, architectures: Sequence[Architecture]) -> None:
         _expect("the manual", first_page, f"DeCube {VERSION}")
     _check_client_wheel(_find(files, "decube_client-*.whl"))
     with tempfile.TemporaryDirectory(prefix=".partial-", dir=CACHE) as scratch:
-        releases = {}
+        releases, steps = {}, []
         for architecture in architectures:
             archive = files / f"decube-{VERSION}-{architecture.name}.tar.gz"
             release = releases[architecture] = unpack_archive(archive, Path(scratch, archive.name))
-            check_programs(release, architecture)
-            _check_packages(files, release, architecture)
-            _check_image(_find(files, f"*-{architecture.name}-image.tar"), release, architecture)
-            if architecture == host_architecture():
-                _check_wheel(_find(files, f"decube-*_{architecture.name}.whl"))
+            steps += [
+                partial(check_programs, release, architecture),
+                partial(_check_packages, files, release, architecture),
+                partial(_check_image, files, release, architecture),
+            ]
+        run_concurrently(steps)
+        # These have timeouts, so they run alone.
+        if host_architecture() in architectures:
+            _check_wheel(_find(files, f"decube-*_{host_architecture().name}.whl"))
         check_clusters(releases, VERSION, Path(scratch, "data"))
 
 
@@ -152,8 +166,9 @@ def _check_packages(files: Path, release: Path, architecture: Architecture) -> N
                 raise BuildError(f"the removal of {package.name} leaves files in /opt/decube")
 
 
-def _check_image(archive: Path, release: Path, architecture: Architecture) -> None:
+def _check_image(files: Path, release: Path, architecture: Architecture) -> None:
     """Unpack the image with umoci, which verifies its digests, and run its own command."""
+    archive = files / f"decube-{VERSION}-{architecture.name}-image.tar"
     _announce(archive.name)
     with tempfile.TemporaryDirectory(prefix=".partial-", dir=CACHE) as scratch:
         bundle, data = Path(scratch, "bundle"), Path(scratch, "data")
@@ -220,4 +235,4 @@ def _expect(what: str, output: str, text: str) -> None:
 
 
 def _announce(what: str) -> None:
-    print(f"dist: checking {what}", file=sys.stderr)
+    sys.stderr.write(f"dist: checking {what}\n")  # in one piece, for threads

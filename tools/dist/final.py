@@ -11,6 +11,7 @@ import subprocess
 import sys
 import time
 import zipfile
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -29,6 +30,7 @@ from tools.dist.layers import (
     locked,
     regular_files,
     run,
+    run_concurrently,
 )
 from tools.dist.notices import write_notices, write_sources
 from tools.dist.release import VERSION
@@ -66,8 +68,10 @@ def make_release(
     commit_time = build_time()
     with locked("release"):
         files = empty_directory(UNCHECKED)
-        for architecture in architectures:
-            _build_architecture(files, architecture, commit_time, has_sources=has_sources)
+        run_concurrently(
+            partial(_build_architecture, files, architecture, commit_time, has_sources=has_sources)
+            for architecture in architectures
+        )
         build_client_wheel(files)
         _write_manual(files, commit_time)
         shutil.copy(ROOT / "deploy/install.sh", files)
@@ -156,10 +160,10 @@ def _build_architecture(
         write_sbom(release, groups, output)
         if has_sources:
             write_sources(release, output)
-        write_archive(release, output, is_quick=False)
-        write_package(release, output, is_quick=False)
-        write_rpm(release, output)
-        image.write_image(release, output)
+        writers = [partial(write, is_quick=False) for write in (write_archive, write_package)]
+        run_concurrently(
+            partial(write, release, output) for write in (*writers, write_rpm, image.write_image)
+        )
 
 
 def _write_manual(output: Path, commit_time: str) -> None:

@@ -12,6 +12,7 @@ import os
 import shutil
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -111,6 +112,13 @@ def _normalize_modes(directory: Path) -> None:
     """Let everybody read, and only the owner write: services run as other users."""
     for file in regular_files(directory):
         file.chmod(0o755 if file.stat().st_mode & 0o100 else 0o644)
+
+
+def run_concurrently(steps: Iterable[Callable[[], object]]) -> None:
+    """Run steps in threads. When all have ended, raises the error of the first that has failed."""
+    with ThreadPoolExecutor() as pool:
+        for future in [pool.submit(step) for step in steps]:
+            future.result()
 
 
 def run(*command: str | Path, cwd: Path = ROOT, variables: Mapping[str, str] | None = None) -> str:
