@@ -39,7 +39,7 @@ def ensure_layer(name: str, inputs: Iterable[Path | str], build: Callable[[Path]
             print(f"dist: building {name}", file=sys.stderr)
             partial = empty_directory(layer.with_name(f"{name}.partial"))
             build(partial)
-            _normalize_modes(partial)
+            normalize_modes(partial)
             partial.rename(layer)
     return layer
 
@@ -108,7 +108,7 @@ def regular_files(directory: Path) -> list[Path]:
     return sorted(path for path in directory.rglob("*") if path.is_file() and not path.is_symlink())
 
 
-def _normalize_modes(directory: Path) -> None:
+def normalize_modes(directory: Path) -> None:
     """Let everybody read, and only the owner write: services run as other users."""
     for file in regular_files(directory):
         file.chmod(0o755 if file.stat().st_mode & 0o100 else 0o644)

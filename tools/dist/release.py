@@ -21,6 +21,7 @@ from tools.dist.layers import (
     copy_file,
     hash_inputs,
     link_tree,
+    normalize_modes,
     regular_files,
     run,
 )
@@ -90,6 +91,7 @@ def assemble_release(
         for path, source in _FILES.items():
             copy_file(source, tree / path)
         add_decube(tree)
+        normalize_modes(tree)
         release_id = f"{VERSION}-{time}-{_hash_content(tree, layers)}"
         for layer in layers:
             link_tree(layer, tree)
