@@ -79,7 +79,8 @@ class Copy:
     @property
     def source_hash(self) -> str:
         """The fingerprint of what is copied."""
-        return _hash([_content(self.manifest), sorted(self.owners), is_finished_job(self.original)])
+        state = is_finished_job(self.original), self.awaits_data
+        return _hash([_content(self.manifest), sorted(self.owners), *state])
 
 
 def decide(copy: Copy, current: Item | None, *, overwrite: bool = False) -> Action:
@@ -107,12 +108,8 @@ def object_to_create(copy: Copy, uids: Mapping[Key, str]) -> Object:
     # A finished Job is held until it has its status.
     is_held = copy.hold or (copy.status and _is_job(copy) and not is_idle(copy.manifest))
     item = held(copy.manifest) if is_held else copy.manifest
-    annotations = {
-        SOURCE_HASH: copy.source_hash,
-        DATA: "pending" if copy.awaits_data else None,
-        OPERATOR: "true" if copy.hold == FOR_OPERATORS else None,
-    }
-    metadata = {"annotations": annotations, "ownerReferences": _references(copy, uids) or None}
+    owners = _references(copy, uids) or None
+    metadata = {"annotations": _marks(copy, None), "ownerReferences": owners}
     return merged(item.obj, {"metadata": metadata})
 
 
@@ -123,13 +120,18 @@ def update_patch(copy: Copy, current: Item, uids: Mapping[Key, str]) -> Object:
         # Users stop the source for the switch. That must not stop the copy too.
         path = held_field(manifest)
         manifest = manifest.with_object(merged(manifest.obj, nest(path, started.get(*path))))
-    new = held(manifest) if release_patch(current) else manifest
+    new = held(manifest) if is_held_after_update(copy, current) else manifest
     patch = merge_patch_between(_content(clean(current)), _content(new))
     metadata = patch.setdefault("metadata", {})
-    metadata.setdefault("annotations", {})[SOURCE_HASH] = copy.source_hash
+    metadata.setdefault("annotations", {}).update(_marks(copy, current))
     if references := _references(copy, uids):
         metadata["ownerReferences"] = references
     return patch
+
+
+def is_held_after_update(copy: Copy, current: Item) -> bool:
+    """Return whether a workload is held, or was idle and would now start as the source's has."""
+    return bool(release_patch(current) or (copy.hold and is_idle(current)))
 
 
 def status_to_write(copy: Copy, current: Item) -> Object | None:
@@ -206,6 +208,17 @@ def manager_id(entry: Object) -> tuple[object, ...]:
     """Return what identifies an entry of `managedFields`."""
     version = entry.get("apiVersion") if entry.get("operation") == "Update" else None
     return entry.get("manager"), entry.get("operation"), entry.get("subresource"), version
+
+
+def _marks(copy: Copy, current: Item | None) -> dict[str, str]:
+    """Return the annotations of a new or updated copy."""
+    marks = {SOURCE_HASH: copy.source_hash}
+    # A bound claim may have files of the target.
+    if copy.awaits_data and not (current and current.get("spec", "volumeName")):
+        marks[DATA] = "pending"
+    if copy.hold == FOR_OPERATORS and (current is None or is_held_after_update(copy, current)):
+        marks[OPERATOR] = "true"
+    return marks
 
 
 def _is_equivalent(manifest: Item, current: Item) -> bool:

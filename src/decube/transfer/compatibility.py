@@ -66,6 +66,8 @@ def _of_storage(item: Item, target: Surroundings) -> Iterator[str]:
         name = item.get("spec", "storageClassName")
         if name == "" or target.lacks(STORAGE_CLASS, name):
             yield f'the target has no StorageClass "{name}": use --storage-class {name}=CLASS'
+    elif item.get("spec", "persistentVolumeClaimRetentionPolicy", "whenScaled") == "Delete":
+        yield "scaling it down deletes its claims: first set `whenScaled: Retain` in the source"
     elif item.type == VOLUME:
         if item.get("spec", "nodeAffinity"):
             yield "its node affinity names nodes of the source"

@@ -65,10 +65,10 @@ class Copies:
 
 
 def portable_items(
-    source: Inventory, namespaces: Sequence[str]
+    source: Inventory, namespaces: Sequence[str], *, replace_components: bool
 ) -> tuple[list[Item], dict[Key, Exclusion]]:
     """Return the objects that can move to another cluster, and why the others stay."""
-    exclusions = find_exclusions(source.items)
+    exclusions = find_exclusions(source.items, replace_components=replace_components)
     selected = select_namespaces(source.items, namespaces)
     for item in selected:
         if item.type == VOLUME and is_provisioned(item):
@@ -91,7 +91,7 @@ def manifest_of(item: Item, portable: Collection[Key]) -> Item:
 
 def plan_copies(source: Inventory, options: Options, default_classes: Collection[str]) -> Copies:
     """Return the copies of a cluster's objects, for a target with these default StorageClasses."""
-    items, excluded = portable_items(source, options.namespaces)
+    items, excluded = portable_items(source, options.namespaces, replace_components=True)
     for name, new_name in options.storage_classes.items():
         reason = f"--storage-class: claims use {new_name}"
         excluded[Key(STORAGE_CLASS, "", name)] = Exclusion(is_replaced=True, reason=reason)
@@ -161,7 +161,7 @@ def _find_holds(
     hold_all: bool,
 ) -> dict[Key, str]:
     """Return the workloads that must not start yet, each with the reason. `claims` are bound."""
-    with_data = [Key(CLAIM, namespace, name) for namespace in claims for name in claims[namespace]]
+    waiting = [Key(CLAIM, namespace, name) for namespace in claims for name in claims[namespace]]
     workloads = [
         item
         for item in items.values()
@@ -171,12 +171,13 @@ def _find_holds(
     for item in workloads:
         if hold_group(item) != "workloads":
             holds[item.key] = _RUNS_TWICE
+            waiting.append(item.key)
         elif claims_of(item, claims.get(item.namespace, ())) or host_path_moves(item):
             holds[item.key] = "their volumes must move, or the source must stop using them"
-            with_data.append(item.key)
+            waiting.append(item.key)
         elif hold_all:
             holds[item.key] = "--hold"
-    operators = _operator_accounts(items, owners, with_data)
+    operators = _operator_accounts(items, owners, waiting)
     for item in workloads:
         if (item.namespace, item.pod_spec.get("serviceAccountName", "default")) in operators:
             holds.setdefault(item.key, FOR_OPERATORS)

@@ -76,6 +76,7 @@ _HELM_CONTROLLER, _CONTROL_PLANE = _COMPONENTS[-2:]
 _WRANGLER: Final = "objectset.rio.cattle.io/"
 _K3S_MANIFESTS: Final = ("ccm", "rolebindings", "runtimes", "auth-delegator", "auth-reader")
 _RULES_OF_USERS: Final = ("NetworkPolicy", "IngressRoute", "Middleware", "Ingress")
+_OWN_SECRET_TYPES: Final = ("decube.io/", "bootstrap.kubernetes.io/token")
 _BUILT_IN: Final = "every cluster has its own"
 _OF_CONTROLLERS: Final = "controllers create them again"
 _BUILT_IN_NAMES: Final = {
@@ -103,8 +104,11 @@ def is_worth_reading(kind: ApiResource) -> bool:
     return {"list", "create"} <= set(kind.verbs) and not is_state
 
 
-def find_exclusions(items: Sequence[Item]) -> dict[Key, Exclusion]:
-    """Return the objects that stay behind, including the dependents of those."""
+def find_exclusions(items: Sequence[Item], *, replace_components: bool) -> dict[Key, Exclusion]:
+    """Return the objects that stay behind, including the dependents of those.
+
+    Only DeCube replaces components. In an export, one such as MetalLB is the user's own.
+    """
     manual_services = {
         (item.namespace, item.name)
         for item in items
@@ -115,7 +119,7 @@ def find_exclusions(items: Sequence[Item]) -> dict[Key, Exclusion]:
         is_manual = (item.namespace, item.name) in manual_services
         if _is_built_in(item):
             excluded[item.key] = Exclusion(is_replaced=False, reason=_BUILT_IN)
-        elif component := _component_of(item):
+        elif replace_components and (component := _component_of(item)):
             excluded[item.key] = Exclusion(is_replaced=True, reason=component.replacement)
         elif item.type == "Endpoints" and not is_manual:
             excluded[item.key] = Exclusion(is_replaced=False, reason=_OF_CONTROLLERS)
@@ -153,7 +157,7 @@ def _is_built_in(item: Item) -> bool:
         or "kube-aggregator.kubernetes.io/automanaged" in item.labels
         or "decube.io/addon" in item.labels
         or item.annotations.get("apf.kubernetes.io/autoupdate-spec") == "true"
-        or (item.type == "Secret" and item.get("type").startswith("decube.io/"))
+        or (item.type == "Secret" and item.get("type").startswith(_OWN_SECRET_TYPES))
         or (item.kind.group == RBAC and is_for_the_system and item.name.startswith("decube:"))
         or _is_blank_default(item)
     )

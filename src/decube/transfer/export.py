@@ -31,7 +31,7 @@ class Export(NamedTuple):
 
 def plan_export(inventory: Inventory, namespaces: Sequence[str]) -> Export:
     """Return the manifests of a cluster, or of some of its namespaces."""
-    items, excluded = portable_items(inventory, namespaces)
+    items, excluded = portable_items(inventory, namespaces, replace_components=False)
     for item in items:
         if reason := _why_left_out(item):
             excluded[item.key] = Exclusion(is_replaced=False, reason=reason)

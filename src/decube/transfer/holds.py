@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.resource import Object
 
 HoldGroup = Literal["workloads", "jobs", "cronjobs"]
-FOR_OPERATORS: Final = "these operators would start pods on empty volumes"
+FOR_OPERATORS: Final = "these operators would start held workloads, or pods on empty volumes"
 _DAEMON_SET: Final = "DaemonSet.apps"
 _FIELDS: Final = {
     JOB: ("spec", "suspend"),

@@ -6,8 +6,10 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from decube.client.kubernetes.discovery import ApiResource
-    from decube.client.kubernetes.resource import Object
+    from decube.client.kubernetes.resource import Object, Resource
 
 PREFIX: Final = "migrate.decube.io/"
 SOURCE_HASH: Final = PREFIX + "source-hash"
@@ -151,10 +153,23 @@ class Item:
 
 @dataclass(frozen=True)
 class Inventory:
-    """The objects of a cluster, and the resources that could not be read."""
+    """The objects of a cluster, and the resources that could not be read.
+
+    `optional` and `denied` have those of `unread` that a user who asks for some namespaces may not
+    list: what is no part of these namespaces, and the rest.
+    """
 
     items: list[Item]
     unread: list[Note] = field(default_factory=list)
+    optional: set[Note] = field(default_factory=set)
+    denied: dict[Note, Resource] = field(default_factory=dict)
+
+    def gaps(self, served: Collection[Resource] | None = None) -> list[Note]:
+        """Return the unread resources that may have requested objects, for a target if given."""
+        ignored = set(self.optional)
+        if served is not None:
+            ignored |= {note for note, resource in self.denied.items() if resource not in served}
+        return [note for note in self.unread if note not in ignored]
 
 
 def type_of(kind: ApiResource) -> str:

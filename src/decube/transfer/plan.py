@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Final
 
 from decube.client.kubernetes.discovery import resources_of_crd
 from decube.kit.errors import Invalid
-from decube.transfer.changes import Action, Copy, decide
+from decube.transfer.changes import Action, Copy, decide, is_held_after_update
 from decube.transfer.compatibility import Surroundings, find_warnings, why_not_served
-from decube.transfer.holds import release_patch
+from decube.transfer.holds import hold_group, release_patch
 from decube.transfer.items import CLAIM, CRD, DATA, SOURCE_HASH, Inventory, Item, Key, Note
 
 if TYPE_CHECKING:
@@ -34,6 +34,8 @@ class Target:
     unread_types: set[str] = field(default_factory=set)
     rejections: dict[Key, str] = field(default_factory=dict)
     warnings: list[Note] = field(default_factory=list)
+    read_only: set[Key] = field(default_factory=set)
+    """The namespaces in which the user may work, but which the user may not change."""
 
 
 @dataclass(frozen=True)
@@ -48,6 +50,8 @@ class Plan:
     held: list[Copy]
     moves: list[DataMove]
     unread: list[Note]
+    gaps: list[Note]
+    """Those of `unread` that may have objects that the user asked for."""
 
     @property
     def writes(self) -> list[Key]:
@@ -58,7 +62,7 @@ class Plan:
     @property
     def is_complete(self) -> bool:
         """Whether a run can bring everything over."""
-        return not (self.unread or self.blocked or self.conflicts)
+        return not (self.gaps or self.blocked or self.conflicts)
 
 
 def make_plan(source: Inventory, copies: Copies, target: Target, options: Options) -> Plan:
@@ -70,26 +74,33 @@ def make_plan(source: Inventory, copies: Copies, target: Target, options: Option
     actions: dict[Key, Action] = {}
     blocked: dict[Key, str] = {}
     conflicts, held = [], []
+    warnings = [*copies.warnings, *target.warnings, *_abandoned_jobs(copies, target)]
     for copy in copies.all:
         current = target.items.get(copy.key)
         if reason := _why_blocked(copy, target, served, blocked):
             blocked[copy.key] = reason
             continue
-        action = actions[copy.key] = decide(copy, current, overwrite=options.overwrite)
+        action = decide(copy, current, overwrite=options.overwrite)
+        if copy.key in target.read_only and action is not Action.NONE:
+            action = Action.NONE
+            warnings.append(
+                Note(str(copy.key), "this user may not change its labels in the target")
+            )
+        actions[copy.key] = action
         if current is not None and action is Action.CONFLICT:
             conflicts.append(Note(str(copy.key), why_in_conflict(current)))
         elif copy.key.type == CRD:
             served |= {kind.resource for kind in resources_of_crd(copy.manifest.obj)}
-        if copy.hold if current is None else release_patch(current):
+        if _will_be_held(copy, current, action):
             held.append(copy)
     nodes = [item for item in target.items.values() if item.type == "Node"]
     surroundings = Surroundings({*target.items, *actions}, nodes, target.unread_types)
-    warnings = [*copies.warnings, *target.warnings]
     for copy in copies.all:
         if copy.key in actions:
             warnings += find_warnings(copy, surroundings)
     moves = list(_remaining_moves(copies, target, actions, {copy.key for copy in held}))
-    return Plan(copies, actions, blocked, conflicts, warnings, held, moves, source.unread)
+    unread, gaps = source.unread, source.gaps(served)
+    return Plan(copies, actions, blocked, conflicts, warnings, held, moves, unread, gaps)
 
 
 def why_in_conflict(current: Item) -> str:
@@ -105,6 +116,23 @@ def missing_prerequisite(copy: Copy, missing: Collection[Key]) -> str:
         if key in missing:
             return f"it needs {key}"
     return ""
+
+
+def _will_be_held(copy: Copy, current: Item | None, action: Action) -> bool:
+    if current is None:
+        return bool(copy.hold)
+    if action is Action.UPDATE:
+        return is_held_after_update(copy, current)
+    return bool(release_patch(current))
+
+
+def _abandoned_jobs(copies: Copies, target: Target) -> Iterator[Note]:
+    """Name the held Jobs and pods that no longer have an original to tell them that it is done."""
+    copied = {copy.key for copy in copies.all}
+    reason = "its original has finished or is gone: delete it, or `start jobs` runs it again"
+    for key, item in sorted(target.items.items()):
+        if key not in copied and release_patch(item) and hold_group(item) == "jobs":
+            yield Note(str(key), reason)
 
 
 def _why_blocked(
@@ -123,6 +151,6 @@ def _remaining_moves(
 ) -> Iterator[DataMove]:
     for move in copies.moves:
         current = target.items.get(move.key)
-        is_pending = current is None or current.annotations.get(DATA) == "pending"
+        is_pending = current is None or current.annotations.get(DATA) != "copied"
         if move.key in actions and (is_pending if move.key.type == CLAIM else move.key in held):
             yield move

@@ -19,10 +19,13 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.discovery import ApiResource
+    from decube.client.kubernetes.resource import Resource
 
 T = TypeVar("T")
 _CONCURRENCY: Final = 8
 _RETRY_DELAYS_S: Final = (0.2, 1.0)
+_NOT_FOR_NAMESPACE_ADMINS: Final = ("PodTemplate",)
+"""Kubernetes' role `admin` lacks these, so they are no part of what its users own."""
 
 
 async def read_inventory(
@@ -33,7 +36,7 @@ async def read_inventory(
     Raises `NotFound` for a missing namespace, and `DecubeError` if discovery fails.
     """
     served = await discover_resources(api)
-    reader = _Reader(api)
+    reader = _Reader(api, is_whole_cluster=not namespaces)
     reader.unread += [Note(name, "its API server does not respond") for name in served.stale]
     versions: dict[str, list[ApiResource]] = {}
     for kind in served:
@@ -62,7 +65,8 @@ async def read_inventory(
         for namespace in (namespaces if namespaces and kind.is_namespaced else [""])
     ]
     await for_each(scopes, lambda scope: reader.read(*scope))
-    return Inventory(sorted(reader.items, key=lambda item: item.key), sorted(reader.unread))
+    items = sorted(reader.items, key=lambda item: item.key)
+    return Inventory(items, sorted(reader.unread), reader.optional, reader.denied)
 
 
 async def list_items(api: KubernetesClient, kind: ApiResource, namespace: str = "") -> list[Item]:
@@ -104,10 +108,13 @@ async def for_each(values: Iterable[T], work: Callable[[T], Awaitable[None]]) ->
 
 
 class _Reader:
-    def __init__(self, api: KubernetesClient) -> None:
+    def __init__(self, api: KubernetesClient, *, is_whole_cluster: bool) -> None:
         self._api = api
+        self._is_whole_cluster = is_whole_cluster
         self.items: list[Item] = []
         self.unread: list[Note] = []
+        self.optional: set[Note] = set()
+        self.denied: dict[Note, Resource] = {}
 
     async def read(self, kind: ApiResource, namespace: str) -> None:
         subject = f"{kind.plural}.{kind.group}".rstrip(".")
@@ -119,7 +126,11 @@ class _Reader:
         except Denied:
             is_too_wide = kind.is_namespaced and not namespace
             scope = " in all namespaces; try --namespace" if is_too_wide else place
-            self.unread.append(Note(subject, f"this user may not list them{scope}"))
+            self.unread.append(note := Note(subject, f"this user may not list them{scope}"))
+            if namespace and type_of(kind) not in _NOT_FOR_NAMESPACE_ADMINS:
+                self.denied[note] = kind.resource
+            elif not self._is_whole_cluster:
+                self.optional.add(note)
         except DecubeError as error:
             self.unread.append(Note(subject + place, error.message))
         else:
@@ -129,6 +140,9 @@ class _Reader:
         try:
             obj = await self._api.get(kind.resource, "", name)
         except Denied:
-            self.unread.append(Note(f"namespace {name}", "this user may not read its labels"))
+            self.unread.append(
+                note := Note(f"namespace {name}", "this user may not read its labels")
+            )
+            self.optional.add(note)
             obj = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
         self.items.append(Item(kind, obj))

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import json
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.client.kubernetes.discovery import discover_resources
-from decube.kit.errors import Conflict
+from decube.kit.errors import Conflict, Denied
 from decube.kube.kinds import PERSISTENT_VOLUME_CLAIMS
 from decube.transfer.changes import is_partial, manager_id
 from decube.transfer.holds import held_field, release_patch
@@ -56,18 +57,18 @@ async def find_obstacles(
 ) -> list[str]:
     """Return for each workload why it should not start yet, or ""."""
     pending: dict[str, list[str]] = {}
-    for namespace in {item.namespace for item in workloads}:
-        claims, _ = await api.list(PERSISTENT_VOLUME_CLAIMS, {}, namespace)
-        pending[namespace] = [
-            claim["metadata"]["name"]
-            for claim in claims
-            if nested(claim, "metadata", "annotations", DATA) == "pending" and not allow_empty
-        ]
+    if not allow_empty:
+        for namespace in {item.namespace for item in workloads}:
+            pending[namespace] = await _pending_claims(api, namespace)
+        # An operator's claims can be in namespaces without any workload.
+        if any(OPERATOR in item.annotations for item in workloads):
+            with suppress(Denied):
+                pending[""] = await _pending_claims(api, "")
     obstacles = []
     for item in workloads:
         if is_partial(item):
             obstacles.append("it is only partly copied: run `decube migrate kubernetes` again")
-        elif empty := claims_of(item, pending[item.namespace]):
+        elif empty := claims_of(item, pending.get(item.namespace, ())):
             obstacles.append(f"the files of {', '.join(empty)} have not been copied")
         elif OPERATOR in item.annotations and any(pending.values()):
             obstacles.append("it is an operator, and the files of some claims have not been copied")
@@ -93,6 +94,15 @@ async def start_workload(api: KubernetesClient, workload: Item) -> None:
             continue
         return
     raise Conflict(f"{workload.key} keeps changing", hint="run the command again")
+
+
+async def _pending_claims(api: KubernetesClient, namespace: str) -> list[str]:
+    claims, _ = await api.list(PERSISTENT_VOLUME_CLAIMS, {}, namespace)
+    return [
+        claim["metadata"]["name"]
+        for claim in claims
+        if nested(claim, "metadata", "annotations", DATA) == "pending"
+    ]
 
 
 def _owners_of_held_field(item: Item) -> list[Object]:

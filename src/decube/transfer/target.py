@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -15,9 +16,10 @@ from decube.kit.http.messages import is_success
 from decube.transfer.changes import Copy, object_to_create
 from decube.transfer.compatibility import CSI_DRIVER, INGRESS_CLASS, RUNTIME_CLASS
 from decube.transfer.copies import Options, plan_copies
-from decube.transfer.items import STORAGE_CLASS, Inventory, Key, Note, merged, type_of
+from decube.transfer.items import HELD, STORAGE_CLASS, Inventory, Key, Note, merged, type_of
 from decube.transfer.plan import Plan, Target, make_plan
 from decube.transfer.reading import for_each, get_item, list_items
+from decube.transfer.start import find_held
 from decube.transfer.volumes import is_default_class
 
 if TYPE_CHECKING:
@@ -50,10 +52,16 @@ async def plan_migration(
     for copy in served:
         collections.setdefault(copy.key[:2], []).append(copy)
     await for_each(collections.values(), lambda group: _read_existing(api, target, group))
+    for namespace in options.namespaces or [""]:
+        with suppress(Denied):
+            jobs = await find_held(api, namespace, f"{HELD}=jobs")
+            target.items.update({item.key: item for item in jobs})
     # Not even a dry run may reach the source, so this first makes sure that it is another cluster.
     planned = make_plan(source, copies, target, options).actions
     new = [copy for copy in served if copy.key in planned and copy.key not in target.items]
     await for_each(new, lambda copy: _dry_run(api, target, copy))
+    namespaces = [Key("Namespace", "", name) for name in options.namespaces]
+    await for_each(namespaces, lambda key: _check_namespace(api, target, key))
     target.warnings.sort()
     return make_plan(source, copies, target, options), target
 
@@ -77,6 +85,16 @@ async def _read_existing(api: KubernetesClient, target: Target, copies: list[Cop
                 else:
                     target.rejections[copy.key] = f"cannot read it in the target: {error.message}"
     target.items.update({item.key: item for item in found})
+
+
+async def _check_namespace(api: KubernetesClient, target: Target, key: Key) -> None:
+    """Record whether the user may change an existing namespace: the member of a team may not."""
+    if namespace := target.items.get(key):
+        path, media_type = f"{namespace.path()}?dryRun=All", "application/merge-patch+json"
+        try:
+            await api.call("PATCH", path, {"metadata": {}}, media_type=media_type)
+        except Denied:
+            target.read_only.add(key)
 
 
 async def _dry_run(api: KubernetesClient, target: Target, copy: Copy) -> None:

@@ -14,6 +14,8 @@ from tests.support.orchestrator.migration_source import Clients, kubernetes_sour
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import wait_until
 
+from decube.transfer.items import DATA, HELD, OPERATOR, REPLICAS
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -191,7 +193,8 @@ def test_what_cannot_be_read_is_named(source: Clients, target: Orchestrator) -> 
     assert done.returncode == 1
     result = json.loads(done.stdout)
     assert {"secrets", "persistentvolumes"} <= subjects(result["unread"])
-    assert subjects(result["failed"]) == {"namespace shop"}, "only its label cannot be written"
+    assert not result["failed"]
+    assert "namespace shop" in subjects(result["warnings"]), "its label cannot be written"
     assert "Deployment/shop" in new.objects("deploy -n shop")
 
     same = cli(*migrate, "-n=shop", "--kubeconfig", other_address(source.kubeconfig))
@@ -237,6 +240,55 @@ def test_an_owner_that_waits_for_its_conversion_webhook_keeps_its_dependents(
     wait_until(lambda: "Failed" not in cli(*migrate).stdout, "the field managers are copied")
     (entry,) = new.objects("things -n things")["Thing/one"]["metadata"]["managedFields"]
     assert entry["manager"] == "kubectl-create"
+
+
+@pytest.mark.timeout(300)
+def test_the_administrator_of_a_namespace_moves_it_with_exit_code_0(
+    source: Clients, target: Orchestrator
+) -> None:
+    """Unreadable cluster-scoped resources and the namespace's labels made it 1."""
+    cli, new = InnerCli({}), Clients(target.kubeconfig)
+    files = []
+    for cluster in (source, new):
+        cluster.kubectl("create namespace team")
+        cluster.kubectl("create serviceaccount lead -n team")
+        cluster.kubectl(
+            "create rolebinding lead -n team --clusterrole=admin --serviceaccount=team:lead"
+        )
+        files.append(str(cluster.kubeconfig_of_account("team", "lead", current="old")))
+    source.kubectl("label namespace team of=source")
+    new.kubectl("label namespace team of=target")
+    source.kubectl("create configmap settings -n team")
+    source.kubectl("create job once -n team --image=busybox")
+    migrate = ("migrate", "kubernetes", "--from", files[0], "--kubeconfig", files[1], "-n=team")
+
+    done = cli(*migrate, "--yes")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "persistentvolumes" in done.stdout, "what was not read is still named"
+    assert "ConfigMap/settings" in new.objects("cm -n team")
+    done = cli("export", "--kubeconfig", files[1], "-n=team")
+    assert done.returncode == 0, done.stderr
+
+    source.kubectl("delete job once -n team")
+    assert "`start jobs` runs it again" in cli(*migrate, "--dry-run").stdout
+
+
+@pytest.mark.timeout(300)
+def test_an_operator_waits_for_the_claims_of_other_namespaces(target: Orchestrator) -> None:
+    """It was started if its claims were in a namespace without a held workload."""
+    cli, new = InnerCli({"DECUBE_ADDRESS": target.rest_address}), Clients(target.kubeconfig)
+    new.kubectl("create namespace data")
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    metadata = {"name": "db-1", "namespace": "data", "annotations": {DATA: "pending"}}
+    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
+    create(new, {**claim, "metadata": metadata, "spec": spec})
+    new.kubectl("create deployment operator --image=operator --replicas=0")
+    new.kubectl(f"annotate deployment operator {OPERATOR}=true {REPLICAS}=1")
+    new.kubectl(f"label deployment operator {HELD}=workloads")
+
+    assert "stays held: it is an operator" in cli("migrate", "start", "workloads").stdout
+    new.kubectl(f"annotate -n data pvc db-1 --overwrite {DATA}=copied")
+    assert "operator started" in cli("migrate", "start", "workloads").stdout
 
 
 def create(cluster: Clients, obj: dict[str, Any]) -> str:

@@ -260,6 +260,14 @@ def test_an_export_has_no_traces_of_the_migration() -> None:
     assert manifest.obj == copy.manifest.obj
 
 
+def test_an_export_keeps_the_components_of_the_user_but_no_join_token() -> None:
+    """MetalLB and CNI plugins were left out as if the next cluster had them."""
+    mine = [workload("DaemonSet metallb-system/speaker"), item("ConfigMap kube-system/cilium")]
+    token = item("Secret kube-system/bootstrap-token-a", type="bootstrap.kubernetes.io/token")
+    manifests = plan_export(Inventory([*mine, token]), []).manifests
+    assert {manifest.key for manifest in manifests} == {entry.key for entry in mine}
+
+
 @pytest.mark.parametrize("name", ["..", "a:b\\c", "x" * 253, "Upper"])
 def test_any_name_gives_a_file_in_its_directory(name: str) -> None:
     directory, file = relative_path(item(f"ClusterRole {name}")).split("/")

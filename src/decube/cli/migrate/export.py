@@ -67,7 +67,7 @@ def export(
         print(f"  {count} left out: {reason}", file=sys.stderr)
     for note in inventory.unread:
         report(escape_controls(f"cannot read {note.subject}: {note.reason}"))
-    return INCOMPLETE if inventory.unread else 0
+    return INCOMPLETE if inventory.gaps() else 0
 
 
 def _require_empty(directory: Path, output: str) -> None:
