@@ -64,7 +64,7 @@ def type_name(key: Key) -> str:
     kind = key.bare_type
     choices = [choice for choice in get_args(kind) if isinstance(choice, str)]
     if choices:
-        return " \\| ".join(f"`{choice}`" for choice in choices)
+        return " \\| ".join(f"`{choice}`" if choice else '`""`' for choice in choices)
     return f"list: {_TYPE_NAMES[get_args(kind)[0]]}" if key.is_list else _TYPE_NAMES[kind]
 
 

@@ -359,6 +359,11 @@ def test_the_reference_page_is_current() -> None:
     assert page.read_text() == describe.render_reference_page(), "run `python tools/gendocs.py`"
 
 
+def test_an_empty_choice_is_shown_as_in_yaml() -> None:
+    """Two backticks began a code span, which swallowed the other choices."""
+    assert describe.type_name(dict(keys())["orchestrator.pod_tunnel"]).startswith('`""` \\| `auto`')
+
+
 def test_secrets_are_masked_in_all_outputs(monkeypatch: pytest.MonkeyPatch) -> None:
     table = dict(keys())
     table["store.key_file"] = dataclasses.replace(table["store.key_file"], secret=True)

@@ -72,7 +72,7 @@ def describe_release(directory: Path) -> Release:
         raise Invalid(
             f"the release {manifest.id} cannot run here:"
             + "".join(f"\n    {line}" for line in lines),
-            hint="nothing was changed; its changelog lists the settings that need an edit",
+            hint="nothing was changed; for settings that need an edit, see `decube manual upgrade`",
         ) from error
     except (OSError, subprocess.TimeoutExpired, msgspec.DecodeError, TypeError) as error:
         raise Invalid(f"the release {manifest.id} cannot run here: {error}") from error
