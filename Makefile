@@ -41,9 +41,9 @@ UNLESS_GATE := test "$${TEST_REQUIRE_TOOLS:-}" != 1
 export UV_PYTHON_DOWNLOADS := never
 export UV_COMPILE_BYTECODE := 1
 
-.PHONY: help dev up build wheel dist check test test-integration test-bare test-compat test-slow bench fmt proto \
+.PHONY: help dev up build wheel dist release check test test-integration test-bare test-compat test-slow bench fmt proto \
   peers venv clean web-tools runtime-validation store-under-test kine redis programs etcd-3.4 promtool \
-  conformance conformance-programs test-programs \
+  conformance conformance-programs test-programs client-wheel \
   kubernetes newer-python debian-root debian-kernel firewalls containerd-versions nfs-tools
 
 help: ## list these commands
@@ -59,13 +59,26 @@ up: build ## build, and run a server with its data in ./.decube
 build: $(VENV)/.built-$(PROFILE) ## build the command .venv/bin/decube; for work on the Rust core: PROFILE=quick
 	@$(BIN)/python -m compileall -q -j 0 src
 
+.PHONY: docs
+docs: $(VENV)/.build-tools ## build the manual's site into build/manual/, and check its links
+	$(BIN)/python tools/manual.py --check
+
 wheel: $(VENV)/.build-tools ## build a wheel into dist/
 	@rm -f dist/decube-*.whl
 	PATH="$(abspath $(BIN)):$$PATH" $(BIN)/python tools/build_backend.py dist
 
+client-wheel: $(VENV)/.build-tools ## build decube-client, the pure Python wheel for laptops, into dist/
+	@rm -f dist/decube_client-*.whl
+	$(BIN)/python -m tools.dist.client_wheel dist
+
 dist: $(VENV)/.build-tools ## build a self-contained archive and a .deb into dist/; for arm64: ARCH=aarch64
 	@rm -f dist/decube[-_]*.{deb,gz,md,tar,whl}
 	$(BIN)/python -m tools.dist $(if $(ARCH),--architecture $(ARCH)) $(if $(SOURCES),--sources)
+
+# Not echoed, in case SIGNING_KEY is the key instead of its file.
+release: $(VENV)/.release-tools ## build and check all files of a release in dist/release/: SIGNING_KEY=FILE, SOURCES=1, ARCH=x86_64
+	@$(BIN)/python -m tools.dist --final $(if $(ARCH),--architecture $(ARCH)) $(if $(SOURCES),--sources) \
+	  $${SIGNING_KEY:+--signing-key "$$SIGNING_KEY"}
 
 check: build venv ## format, lint, types, layers, licences, generated files, sizes
 	$(BIN)/ruff format --check src tests tools
@@ -88,6 +101,7 @@ check: build venv ## format, lint, types, layers, licences, generated files, siz
 	$(BIN)/python tools/licences.py
 	$(BIN)/python tools/genproto.py --check
 	$(BIN)/python tools/gendocs.py --check
+	$(BIN)/python tools/manual.py --check
 	$(BIN)/python tools/kubernetes_stubs.py --check
 	$(BIN)/pytest tests/tidy -q
 
@@ -310,7 +324,7 @@ kine: ## build a peer of `make bench`, which takes minutes
 	  echo "kine: it could not be built, see above, so its rows are left out"; fi
 
 clean: ## remove all build results
-	rm -rf target dist $(VENV) .tools tools/peers/bin tools/peers/python tools/peers/newer-python tools/peers/programs tools/peers/patroni tools/peers/jetcd/lib
+	rm -rf target dist build $(VENV) .tools tools/peers/bin tools/peers/python tools/peers/newer-python tools/peers/programs tools/peers/patroni tools/peers/jetcd/lib
 
 # The oldest supported version. Without a network, the machine's Python serves.
 .tools/python/bin/python:
@@ -325,6 +339,10 @@ clean: ## remove all build results
 # What builds and runs DeCube. The packages of tests and linters are only in `.synced`.
 $(VENV)/.build-tools: pyproject.toml uv.lock | $(UV) $(OWN_PYTHON)
 	$(UV) sync --frozen --no-install-project --inexact --no-default-groups --group build --python $(PYTHON)
+	@touch $@
+
+$(VENV)/.release-tools: $(VENV)/.build-tools
+	$(UV) sync --frozen --no-install-project --inexact --no-default-groups --group release --python $(BIN)/python
 	@touch $@
 
 # With another Python than its own, uv would replace the venv, and with it the build. The script
@@ -347,6 +365,7 @@ docs-assets: $(VENV)/.build-tools
 	@$(BIN)/python tools/docs_assets.py
 	@$(BIN)/python tools/kubernetes_openapi.py
 	@$(BIN)/python tools/web_libraries.py
+	@$(BIN)/python tools/manual.py
 
 tools/peers/bin/kine: tools/peers/kine/go.mod tools/peers/kine/go.sum
 	cd tools/peers/kine && mkdir -p ../bin && go build -o ../bin/ tool

@@ -27,7 +27,7 @@ PARTS: Final = {
     "nodes": "containers agent host_network dns service_proxy network_policies policies node_state "
     "runtime_reports",
     "apiserver": "conformance/orchestrator apiserver registry kube",
-    "orchestrator": "orchestrator controllers scheduler reconcile conformance_lab",
+    "orchestrator": "orchestrator controllers scheduler reconcile conformance_lab transfer",
     "jobs": "jobs executor",
     "etcd-clusters": "etcd_clusters growth",
     "web": "web",
@@ -37,7 +37,7 @@ PARTS: Final = {
     "access": "access keyring tls etcd_users",
     "etcd": "differential etcd_bugs etcd_files etcdctl gateway coordination conformance/kubernetes "
     "conformance/leases conformance/metrics conformance/watches clients crowd hostile programs",
-    "cli": "cli client dev doctor",
+    "cli": "cli client dev doctor manual",
     "daemon": "daemon config kit system support ports soak bench_page",
     "store": "store store_embedded store_remote store_tikv crash robustness objects",
     "rest": "rest grpc serving api model services",

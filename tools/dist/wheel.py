@@ -6,14 +6,15 @@ import json
 import os
 import sys
 import zipfile
+from itertools import groupby
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from tools import web_libraries
 from tools.dist import interpreter
 from tools.dist.architectures import MANYLINUX
-from tools.dist.archive import epoch_seconds
 from tools.dist.components import (
+    LICENCES,
     Component,
     add_licence_texts,
     find_licence_texts,
@@ -22,27 +23,32 @@ from tools.dist.components import (
 )
 from tools.dist.layers import CACHE, ROOT, locked, run
 from tools.dist.zig import ensure_zig
+from tools.manual_site.libraries import list_libraries
+from tools.wheel_version import stamp
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from tools.dist.architectures import Architecture
 
+_FIXED_TIME_S: Final = "1799093298"
+"""With the commit's time, cargo would rebuild the C libraries and most crates for each commit."""
 
-def build_wheel(output: Path, architecture: Architecture, time: str) -> Path:
-    """Build the wheel into a directory, and return its path."""
+
+def build_wheel(output: Path, architecture: Architecture, time: str | None) -> Path:
+    """Build the wheel into a directory, and return its path. `time` goes into its version."""
     programs = (Path(sys.executable).parent, ensure_zig().parent, os.environ["PATH"])
     variables = {
         "CARGO_TARGET_DIR": str(CACHE / "cargo"),  # another linker would invalidate `make build`
         "PATH": os.pathsep.join(map(str, programs)),
-        "SOURCE_DATE_EPOCH": str(epoch_seconds(time)),
+        "SOURCE_DATE_EPOCH": _FIXED_TIME_S,
     }
-    options = ("--zig", "--compatibility", MANYLINUX, "--target", _rust_target(architecture))
+    options = ("--zig", "--compatibility", MANYLINUX, "--target", rust_target(architecture))
     with locked("cargo"):
         print(f"dist: building the wheel for {architecture.name}", file=sys.stderr)
         backend = ROOT / "tools/build_backend.py"
         printed = run(sys.executable, backend, output, *options, variables=variables)
-    return Path(printed.splitlines()[-1])
+    return stamp(Path(printed.splitlines()[-1]), time)
 
 
 def add_wheel(tree: Path, wheel: Path, architecture: Architecture) -> None:
@@ -52,11 +58,12 @@ def add_wheel(tree: Path, wheel: Path, architecture: Architecture) -> None:
         archive.extractall(packages)
     record_components(tree, "rust", _record_crates(tree, architecture))
     record_components(tree, "web", _record_web_libraries(tree, packages / "decube"))
+    record_components(tree, "manual", _record_manual_libraries(tree))
 
 
 def _record_crates(tree: Path, architecture: Architecture) -> Iterator[Component]:
     selection = ("--package=decube-python", "--edges=normal", "--prefix=none")
-    linked = run("cargo", "tree", "--locked", *selection, "--target", _rust_target(architecture))
+    linked = run("cargo", "tree", "--locked", *selection, "--target", rust_target(architecture))
     names = {tuple(line.split()[:2]) for line in linked.splitlines()}
     for crate in json.loads(run("cargo", "metadata", "--format-version=1", "--locked"))["packages"]:
         name, version = crate["name"], crate["version"]
@@ -82,5 +89,18 @@ def _record_web_libraries(tree: Path, package: Path) -> Iterator[Component]:
         yield Component(name, version, identify_licence(name, [text]), source)
 
 
-def _rust_target(architecture: Architecture) -> str:
+def _record_manual_libraries(tree: Path) -> Iterator[Component]:
+    # Parts of the theme without a version of their own are one component with it.
+    for source, group in groupby(list_libraries(), key=lambda library: library.source):
+        first, *_ = parts = list(group)
+        directory = tree / LICENCES / "manual" / first.name
+        directory.mkdir(parents=True, exist_ok=True)
+        for part in parts:
+            (directory / f"{part.name}.LICENSE").write_text(part.notice, encoding="utf-8")
+        licences = dict.fromkeys(name for part in parts for name in part.licence.split(" AND "))
+        yield Component(first.name, first.version, " AND ".join(licences), source)
+
+
+def rust_target(architecture: Architecture) -> str:
+    """Return the name of an architecture for cargo and rustup."""
     return f"{architecture.name}-unknown-linux-gnu"

@@ -150,13 +150,18 @@ _COMMANDS: Final = {
         ),
     },
     "This program": {
+        "manual": ("manual.commands", "Read and search the manual."),
         "completion": ("completion", "Print or install shell completion."),
         "version": ("server.version", "Print the version."),
     },
     "Migration and compatibility": {
         "migrate": (
             "migrate.commands",
-            "Move an etcd to DeCube, back, or to another etcd, while clients write.",
+            "Move in from a Kubernetes cluster, or move an etcd while clients write.",
+        ),
+        "export": (
+            "migrate.export",
+            "Write the objects of a cluster as manifests for any Kubernetes cluster.",
         ),
         "pods": ("pods.commands", "Create, read, change and watch pods as flat records."),
     },
@@ -181,7 +186,8 @@ For example:
     decube jobs run backup --wait    run a job, and show its output
     decube status                    check all parts of the server
 
-`decube COMMAND --help` explains a command, with examples.
+`decube COMMAND --help` explains a command, with examples. `decube manual` has
+the guides.
 """
 
 

@@ -40,7 +40,7 @@ FLAGS: Final = frozenset(
         *("--ignore-daemonsets", "--delete-emptydir-data", "--ignore-later"),
         *("--follow", "--previous", "-p", "--timestamps", "--prefix", "--all-containers"),
         *("--all-pods", "--stdin", "-i", "--tty", "-t", "-it", "-ti"),
-        *("--status", "--dependents", "--exact"),
+        *("--status", "--dependents", "--exact", "--open", "--url"),
         *("--long", "--mine", "--in-doubt", "--from-failed"),
     }
 )
@@ -149,12 +149,19 @@ def completion_candidates(words: Sequence[str]) -> Iterator[tuple[str, str]]:
     line = CommandLine.parse(words)
     if line.arguments and line.arguments[0] in OBJECT_COMMANDS:
         yield from _object_candidates(line)
-        return
-    if line.arguments[:1] == ["jobs"]:
+    elif line.arguments[:1] == ["jobs"]:
         from decube.cli.jobs.completion import job_candidates
 
         yield from job_candidates(line)
-        return
+    elif line.arguments == ["manual"] and not line.option:
+        from decube.cli.manual.commands import name_candidates
+
+        yield from name_candidates(line.current)
+    else:
+        yield from _rest_candidates(line)
+
+
+def _rest_candidates(line: CommandLine) -> Iterator[tuple[str, str]]:
     if line.option == "--namespace":
         namespaces = {pod["namespace"] for pod in _list_rest_objects(line.client(), PODS, "*")}
         yield from ((name, "") for name in sorted(namespaces) if name.startswith(line.current))

@@ -21,12 +21,14 @@ _SYNONYMS: Final = {
     **dict.fromkeys(("trigger", "triggers", "webhook", "webhooks"), "jobs triggers"),
     **dict.fromkeys(("workflow", "workflows", "pipeline", "pipelines"), "jobs"),
     **dict.fromkeys(("token", "tokens"), "access tokens"),
+    **dict.fromkeys(("docs", "doc", "man", "guide"), "manual"),
     "backup": "snapshots create",
     "restore": "snapshots restore",
     "runs": "jobs runs",
     "cordon": "drain NODE",
     "uncordon": "drain --undo NODE",
     "etcd": "kv",
+    "port": "port-forward",
 }
 """What other programs call a top-level command, and subcommands without their group."""
 _VERB_SYNONYMS: Final = (

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from tests.support.manual.pages import Block
 
 _INSTALLED: Final = "run by tests/integration/installation/test_guides.py"
+_SIGNED: Final = "run by tests/integration/installation/test_signed_installation.py"
 _NO_DOCKER: Final = "tests have no Docker engine and no registry"
 
 NOT_RUN: Final[dict[str, dict[str, str]]] = {
@@ -31,6 +32,7 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "age-keygen": "tests do not have the package age; DeCube does not need it",
         "decube snapshots create  ": "its `...` stands for the flags of the reader's own etcd",
     },
+    "client.md": {"": "it needs a laptop; see tests/integration/packaging/test_client_wheel.py"},
     "cluster.md": {
         "decube cluster certs init": "it is for three machines with systemd",
         "sudo": "it is for three machines with systemd",
@@ -53,6 +55,12 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "decube executor start --runtime kubernetes": "it needs the reader's Kubernetes cluster",
     },
     "job-teams.md": {"": "it needs several users; see tests/integration/jobs/test_namespaces.py"},
+    "install.md": {"sudo sh install.sh": _SIGNED},
+    "export.md": {"": "it needs two clusters; see tests/integration/transfer/test_kubernetes.py"},
+    "from-kubernetes.md": {
+        "ssh old": "it needs ssh; see tests/integration/containers/test_migrated_volumes.py",
+        "": "it needs two clusters; see tests/integration/transfer/test_kubernetes.py",
+    },
     "jobs.md": {"decube jobs runs --state in_doubt": "its commands are alternatives for one run"},
     "nodes.md": {
         "kubectl get csinodes": "see tests/integration/containers/test_csi_programs.py",
@@ -69,13 +77,14 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "": "run by tests/integration/tour/test_three_machines_guide.py",
     },
     "upgrade.md": {
+        "sudo decube upgrade --release-key": _SIGNED,
         "sudo decube upgrade": _INSTALLED,
         "sudo /opt/decube/releases/NEWER": "it needs a release with a newer format of the data",
         "/opt/decube/bin/decube replication": "it is for standbys that were installed manually",
         "docker compose": _NO_DOCKER,
-        "decube access": _INSTALLED,
         "": "run by tests/integration/packaging/test_upgrade.py",
     },
+    "upgrade-from-a9347073.md": {"decube access": _INSTALLED},
 }
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import sys
-import termios
 from contextlib import ExitStack
 from typing import Any, Final
 
@@ -78,6 +77,8 @@ class MigrationPrinter:
 
 
 async def _wait_for_enter(prompt: str) -> None:
+    import termios
+
     # An Enter from before must not confirm.
     termios.tcflush(sys.stdin.fileno(), termios.TCIFLUSH)
     sys.stderr.write(prompt)
@@ -100,7 +101,7 @@ def _warn_about_long_revision_gap(below: int) -> None:
             f"warning: the revision of the target {describe_revision_gap(below)}",
             "to avoid that, start the target at the source's revision, or add --without-revision "
             "and restart all clients after the switch: "
-            "see docs/migrate/from-etcd.md#a-high-revision",
+            "see `decube manual from-etcd#a-high-revision`",
         )
 
 

@@ -1,7 +1,6 @@
 """`decube cluster-secret`: saves, shows and rotates the cluster secret in the files of a server."""
 
 import os
-import pwd
 import stat
 import sys
 from collections.abc import Iterator
@@ -146,7 +145,7 @@ def rotate(
     if settings.cluster.secret or (runs_etcd_member(settings) and settings.cluster.secret_file):
         raise Invalid(
             "this secret changes in the settings of all servers, with cluster.previous_secret",
-            hint="docs/operate/cluster-secret.md has the steps",
+            hint="`decube manual cluster-secret` has the steps",
         )
     sources = _secret_sources(settings)
     _read_cluster_secrets(sources)
@@ -208,6 +207,8 @@ def _as_owner_of(directory: Path) -> Iterator[None]:
     if os.geteuid() != 0 or owner.st_uid == 0:
         yield
         return
+    import pwd
+
     try:
         user = pwd.getpwuid(owner.st_uid)
         user_groups = os.getgrouplist(user.pw_name, user.pw_gid)
