@@ -125,6 +125,11 @@ class Authorizer:
         self._freshness.check()
         return self._resolver.rules_of(user, namespace).rules
 
+    def namespaces_of(self, user: User) -> Sequence[str]:
+        """Return the namespaces in which a user has a RoleBinding, sorted."""
+        self._freshness.check()
+        return self._resolver.namespaces_of(user)
+
     def rules_of_role(self, role: RoleRef, namespace: str) -> Sequence[Rule]:
         """Return the rules of the role that a binding in a namespace refers to, if it exists."""
         rules = self._resolver.rules_of_role(role, namespace)

@@ -77,6 +77,11 @@ class RuleResolver:
             rule_set = self._by_role[key] = RuleSet(self._collect_role_rules(role))
         return rule_set
 
+    def namespaces_of(self, user: User) -> list[str]:
+        """Return the namespaces in which a user has a RoleBinding, sorted."""
+        bound = chain.from_iterable(map(self._policies.namespaces_of, _subjects_of(user)))
+        return sorted(set(bound) - {""})
+
     def namespaces_that_allow(self, user: User, action: Attributes) -> list[str]:
         """Return some of the namespaces in which a user's roles include an action."""
         bound = chain.from_iterable(map(self._policies.namespaces_of, _subjects_of(user)))

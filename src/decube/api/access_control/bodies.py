@@ -96,9 +96,13 @@ class TokenList(msgspec.Struct, frozen=True):
 
 
 class RuleList(msgspec.Struct, frozen=True):
-    """The rules that a user has in a namespace, or everywhere."""
+    """The rules that a user has in a namespace, or everywhere.
+
+    `namespaces` is the response to `by_namespace`.
+    """
 
     rules: list[Rule]
+    namespaces: dict[str, list[Rule]] | msgspec.UnsetType = msgspec.UNSET
 
 
 class AllowedList(msgspec.Struct, frozen=True):

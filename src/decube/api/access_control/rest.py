@@ -19,6 +19,7 @@ from decube.api.access_control.bodies import (
     TokenCreation,
     TokenList,
 )
+from decube.api.access_control.reviews import NAMESPACES_MAX
 from decube.api.access_control.types import (
     AccessStatus,
     Decision,
@@ -55,6 +56,10 @@ ObjectName = Annotated[str, Query("The name of one object.")]
 NonResourcePath = Annotated[str, Query("A URL, instead of a resource.")]
 UserName = Annotated[str, Query("Another user than the one of the request.")]
 Groups = Annotated[str, Query("The groups of that user, separated by commas.", name="group")]
+ByNamespace = Annotated[
+    bool,
+    Query(f"Add the rules in each namespace where the user has a role, up to {NAMESPACES_MAX}."),
+]
 TokenId = Annotated[str, Path("The token's id, not its secret.", name="id")]
 _UNSTORED: Final = (
     "the store is full: until it has room, only this server accepts the token, and forgets it at "
@@ -152,11 +157,20 @@ class AccessRoutes:
         errors=STORE_ERRORS,
     )
     async def list_rules(
-        self, scope: Scope, namespace: Namespace = "", user: UserName = "", groups: Groups = ""
+        self,
+        scope: Scope,
+        namespace: Namespace = "",
+        user: UserName = "",
+        groups: Groups = "",
+        *,
+        by_namespace: ByNamespace = False,
     ) -> RuleList:
         """List the rules that apply to a user."""
         subject = self._reviews.subject(user_of(scope), user, _split_groups(groups))
-        return RuleList(list(await self._reviews.rules(subject, namespace)))
+        return RuleList(
+            list(await self._reviews.rules(subject, namespace)),
+            await self._reviews.rules_by_namespace(subject) if by_namespace else msgspec.UNSET,
+        )
 
     @get(
         f"{ROOT}/who-can",

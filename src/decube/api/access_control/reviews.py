@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 EVERYBODY: Final = User(name=ANONYMOUS.name, groups=(ADMINISTRATORS,), method="anonymous")
 """An anonymous client while access control is off, which has all permissions."""
+NAMESPACES_MAX: Final = 100
 _REVIEW_OTHERS: Final = Attributes(
     Permission("create", "subjectaccessreviews", "authorization.k8s.io")
 )
@@ -71,6 +72,12 @@ class AccessReviews:
         """Return the rules that apply to a user in a namespace, or with "" cluster-wide."""
         authorizer = await self._control.authorization()
         return authorizer.rules_of(user, namespace)
+
+    async def rules_by_namespace(self, user: User) -> dict[str, list[Rule]]:
+        """Return a user's rules in the first namespaces in which it has a RoleBinding."""
+        authorizer = await self._control.authorization()
+        namespaces = authorizer.namespaces_of(user)[:NAMESPACES_MAX]
+        return {name: list(authorizer.rules_of(user, name)) for name in namespaces}
 
     async def who_can(self, attributes: Attributes) -> list[Allowed]:
         """Return all users and groups that are authorized for an action."""

@@ -13,6 +13,7 @@ export class Failure extends Error {
    * @param {object} [details]
    * @param {string} [details.hint] what to do next
    * @param {string} [details.user] the user who was denied
+   * @param {string} [details.field] the invalid field or parameter
    * @param {{field?: string, reason?: string, message: string}[]} [details.causes] those of a Kubernetes Status
    */
   constructor(status, message, details) {
@@ -20,6 +21,7 @@ export class Failure extends Error {
     this.status = status;
     this.hint = details?.hint ?? "";
     this.user = details?.user ?? "";
+    this.field = details?.field ?? "";
     this.causes = details?.causes ?? [];
   }
 

@@ -1,10 +1,16 @@
 // Lists of DeCube's own API, read again when the server says that they changed.
 import { call } from "./api.js";
+import { ALL, readGrants } from "./grants.js";
 import { server } from "./server.js";
 import { Source, shared } from "./source.js";
 
 const PAGES_MAX = 10;
 const POLL_MS = 5_000;
+const ACTIVE_RUN_POLL_MS = 1_000;
+/** Each scope is a request. */
+const SCOPES_MAX = 50;
+/** A run with more items or machines has a large response. */
+const STEP_RUNS_UNPAUSED_MAX = 50;
 /** Runs can change many times a second. The first change of a burst is read at once. */
 const RUNS_PAUSE_MS = 1_000;
 /** Lists that must also reload when another list changes. A missed time adds a finished run. */
@@ -16,6 +22,9 @@ export class List extends Source {
   items = [];
   /** Whether there are more than the page reads. */
   isCut = false;
+  /** Whether the user's roles include nothing of it. */
+  isDenied = false;
+  pollMs = POLL_MS;
 
   /**
    * @param {string} resource its path below `api/v1/`, and the field of the response
@@ -41,18 +50,26 @@ export class List extends Source {
     );
     signal.addEventListener("abort", changed);
     // The notices need a permission of their own, which a custom role can lack.
-    const poll = setInterval(() => server.failure && changed(), POLL_MS);
+    let poll = 0;
+    const pollLater = () => {
+      poll = setTimeout(
+        () => (server.failure || this.isDenied ? changed() : pollLater()),
+        this.pollMs,
+      );
+    };
     try {
       while (!signal.aborted) {
         isOld = false;
         await this.read(signal);
         this.failure = null;
         this.changed();
+        clearTimeout(poll);
+        pollLater();
         if (this.pauseMs) await new Promise((done) => setTimeout(done, this.pauseMs));
         if (!isOld) await new Promise((done) => (wake = () => done(undefined)));
       }
     } finally {
-      clearInterval(poll);
+      clearTimeout(poll);
       signal.removeEventListener("abort", changed);
       for (const stop of stops) stop();
     }
@@ -65,20 +82,25 @@ export class List extends Source {
 
   /** @param {AbortSignal} signal */
   async read(signal) {
+    const { items, isCut } = await this.readPages(new URLSearchParams(this.query), signal);
+    this.items = items;
+    this.isCut = isCut;
+    this.isLoaded = true;
+  }
+
+  /** @param {URLSearchParams} query @param {AbortSignal} signal */
+  async readPages(query, signal) {
     /** @type {T[]} */
     const items = [];
     let next = "";
     for (let page = 0; page === 0 || (next && page < PAGES_MAX); page += 1) {
-      const query = new URLSearchParams(this.query);
       if (next) query.set("continue", next);
       const response = await call(`api/v1/${this.resource}?${query}`, { signal });
       items.push(...response[this.resource]);
       next = response.continue ?? "";
       if (query.has("limit") && items.length >= Number(query.get("limit"))) break;
     }
-    this.items = items;
-    this.isCut = next !== "";
-    this.isLoaded = true;
+    return { items, isCut: next !== "" };
   }
 }
 
@@ -93,6 +115,65 @@ const sharedList = shared();
  */
 export function list(resource, query = "") {
   return sharedList(`${resource}?${query}`, () => new List(resource, query));
+}
+
+/** Jobs, runs or schedules, from all scopes in which the user may read them. @extends {List<any>} */
+class ScopedList extends List {
+  /** @param {AbortSignal} signal */
+  async read(signal) {
+    const query = new URLSearchParams(this.query);
+    const job = query.get("job");
+    const scopes = (await readGrants())
+      .scopesOf(this.resource, query.get("namespace") ?? ALL)
+      .filter(({ name }) => !job || !name || name === job);
+    const parts = await Promise.all(
+      scopes.slice(0, SCOPES_MAX).map((scope) => this.#readScope(scope, signal)),
+    );
+    const items = parts.flatMap((part) => part.items);
+    // The ids of runs have one length, and grow with time.
+    if (this.resource === "runs") items.sort((a, b) => (a.id < b.id ? 1 : -1));
+    this.items = items.slice(0, Number(query.get("limit") ?? items.length));
+    this.isCut = scopes.length > SCOPES_MAX || parts.some((part) => part.isCut);
+    this.isDenied = !scopes.length;
+    this.isLoaded = true;
+  }
+
+  /** @param {import("./grants.js").Scope} scope @param {AbortSignal} signal */
+  async #readScope({ namespace, name }, signal) {
+    if (name && this.resource !== "runs") {
+      return { items: await this.#readNamed(namespace, name, signal), isCut: false };
+    }
+    const query = new URLSearchParams(this.query);
+    query.set("namespace", namespace);
+    if (name) query.set("job", name);
+    return await this.readPages(query, signal);
+  }
+
+  /** @param {string} namespace @param {string} name @param {AbortSignal} signal */
+  async #readNamed(namespace, name, signal) {
+    const path = `api/v1/${this.resource}/${encodeURIComponent(name)}`;
+    try {
+      const { job, schedule } = await call(`${path}?${new URLSearchParams({ namespace })}`, {
+        signal,
+      });
+      return [job ?? schedule];
+    } catch (error) {
+      // A role can name what does not exist, or what is no valid name.
+      if ([400, 404].includes(/** @type {any} */ (error).status)) return [];
+      throw error;
+    }
+  }
+}
+
+/**
+ * Like `list`, for what can belong to a namespace.
+ * @param {"jobs" | "runs" | "schedules"} resource
+ * @param {Record<string, string>} [filters] empty ones are left out, but an empty `namespace` is global
+ */
+export function scopedList(resource, { namespace = ALL, ...filters } = {}) {
+  const filled = Object.entries(filters).filter(([, value]) => value);
+  const query = String(new URLSearchParams([["namespace", namespace], ...filled]));
+  return sharedList(`${resource}?${query}`, () => new ScopedList(resource, query));
 }
 
 /** The role of the server and its peers, as a list with one item. @extends {List<any>} */
@@ -119,7 +200,11 @@ class RunWithSteps extends List {
 
   /** @param {AbortSignal} signal */
   async read(signal) {
-    this.items = [await call(this.path, { signal })];
+    const { run, steps } = await call(this.path, { signal });
+    const isLarge = steps.some((step) => step.runs.length > STEP_RUNS_UNPAUSED_MAX);
+    this.pauseMs = isLarge ? RUNS_PAUSE_MS : 0;
+    this.pollMs = run.finished_at ? POLL_MS : ACTIVE_RUN_POLL_MS;
+    this.items = [{ run, steps }];
     this.isLoaded = true;
   }
 }

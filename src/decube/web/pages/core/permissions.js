@@ -2,6 +2,7 @@
 // authorizes each request.
 import { call } from "./api.js";
 import { useEffect, useState } from "./html.js";
+import { namespaceOf, shortName } from "./job_names.js";
 import { onSession, token } from "./session.js";
 
 const REVIEWS = "kubernetes/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
@@ -64,29 +65,34 @@ export function useAllowed(...accesses) {
 }
 
 /**
- * Like `useAllowed`, for one of DeCube's own resources.
- * @param {string} verb @param {string} resource such as "runs/approve" @param {string} [name]
+ * Like `useAllowed`, for the runs of a job. A role can name the job, or one of its runs.
+ * @param {string} verb @param {string} resource such as "runs/approve"
+ * @param {string} job its full name @param {string} [runId]
  */
-export function useAllowedOwn(verb, resource, name) {
-  return useAllowed({ verb, group: OWN_GROUP, resource, name });
+export function useAllowedForJob(verb, resource, job, runId) {
+  const access = { verb, group: OWN_GROUP, resource, namespace: namespaceOf(job) };
+  const forJob = useAllowed({ ...access, name: shortName(job) });
+  const dependsOnRun = forJob === false && runId;
+  const forRun = useAllowed(...(dependsOnRun ? [{ ...access, name: runId }] : []));
+  return dependsOnRun ? forRun : forJob;
 }
 
 /**
  * Show actions on one of DeCube's own resources only with permission. Without a session, access
  * control is off and no role applies.
- * @param {{verb: string, resource: string, name?: string, children?: any}} props
+ * @param {{verb: string, resource: string, namespace?: string, name?: string, children?: any}} props
  */
-export function IfAllowed({ verb, resource, name, children }) {
-  const accesses = token() ? [{ verb, group: OWN_GROUP, resource, name }] : [];
+export function IfAllowed({ verb, resource, namespace, name, children }) {
+  const accesses = token() ? [{ verb, group: OWN_GROUP, resource, namespace, name }] : [];
   return useAllowed(...accesses) ? children : null;
 }
 
 /** @param {Access} access @returns {Promise<{allowed: boolean}>} */
 async function requestReview(access) {
-  const { verb, group, resource, name = "" } = access;
+  const { verb, group, resource, namespace = "", name = "" } = access;
   // A server without the orchestrator has no Kubernetes API.
   if (group === OWN_GROUP) {
-    const query = new URLSearchParams({ verb, api_group: group, resource, name });
+    const query = new URLSearchParams({ verb, api_group: group, resource, namespace, name });
     return await call(`api/v1/access/can-i?${query}`);
   }
   const body = {

@@ -2,6 +2,7 @@
 // the current view, the state of the server, and who is signed in.
 import { call, signOut } from "../core/api.js";
 import { setDraftOwner } from "../core/drafts.js";
+import { grants } from "../core/grants.js";
 import { html, render, useEffect, useState } from "../core/html.js";
 import { showHelp } from "../core/keys.js";
 import { problems } from "../core/problems.js";
@@ -13,6 +14,22 @@ import { count, signInAddress } from "./basics.js";
 
 /** The owner of the server's data directory, who needs no account. */
 const OWNER = "system:owner";
+
+/** The resource that each view lists. */
+const RESOURCES = {
+  "#/jobs": "jobs",
+  "#/runs": "runs",
+  "#/schedules": "schedules",
+};
+/** Likewise for the views that need a cluster-wide role. */
+const CLUSTER_RESOURCES = {
+  "#/executors": "executors",
+  "#/keys": "keys",
+  "#/leases": "leases",
+  "#/snapshots": "snapshots",
+  "#/standbys": "replication",
+  "#/clusters": "clusters",
+};
 
 const side = /** @type {HTMLElement} */ (document.querySelector(".side"));
 const toggle = /** @type {HTMLElement} */ (side.querySelector(".toggle"));
@@ -83,9 +100,24 @@ function Health({ state, failure }) {
     <strong class=${word === "Healthy" ? "good" : "bad"}>${word}</strong> ${name}</a>`;
 }
 
+/** Hide the links to views of which the user's roles include nothing. */
+function useAllowedLinks() {
+  const own = useSource(grants()).value;
+  useEffect(() => {
+    for (const link of side.querySelectorAll("a")) {
+      const resource = RESOURCES[link.hash] ?? CLUSTER_RESOURCES[link.hash];
+      if (resource) link.hidden = own?.mayRead(resource, link.hash in RESOURCES) === false;
+    }
+    for (const heading of side.querySelectorAll("h2")) {
+      heading.hidden = !heading.parentElement?.querySelector("a:not([hidden])");
+    }
+  }, [own]);
+}
+
 /** Shows the signed-in user. */
 function Session() {
   useSession();
+  useAllowedLinks();
   // The sign-in returns to the current view.
   useRoute();
   const used = token();

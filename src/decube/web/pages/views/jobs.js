@@ -1,8 +1,10 @@
 // Jobs, their runs, and the machines that run them.
 import { call, Failure } from "../core/api.js";
+import { grants } from "../core/grants.js";
 import { html } from "../core/html.js";
-import { list } from "../core/lists.js";
-import { useAllowedOwn } from "../core/permissions.js";
+import { inNamespaceOf, namespaceOf, pathOfNamed, shortName } from "../core/job_names.js";
+import { list, scopedList } from "../core/lists.js";
+import { useAllowedForJob } from "../core/permissions.js";
 import { to, useGo } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { Heading, Problem, State, Waiting } from "../show/basics.js";
@@ -10,18 +12,28 @@ import { useLoaded, useTask } from "../show/dialog.js";
 import { ageColumn, DataTable, stateColumn } from "../show/table.js";
 import { Age } from "../show/time.js";
 import { Duration, secondsOf } from "./duration.js";
+import { JobFacts, stateOf } from "./jobs/facts.js";
+import {
+  chosenNamespace,
+  chosenRunFilters,
+  emptyTextOf,
+  NamespaceFilter,
+  RunFilters,
+} from "./jobs/filters.js";
+import { filledIn, isAtField, Parameters } from "./jobs/parameters.js";
 import { StepGraph } from "./step_graph.js";
 
 export function Jobs() {
-  const jobs = useSource(list("jobs"));
-  const runs = useSource(list("runs"));
+  const namespace = chosenNamespace();
+  const jobs = useSource(scopedList("jobs", { namespace }));
+  const runs = useSource(scopedList("runs", { namespace }));
   const lastRuns = new Map(runs.items.toReversed().map((run) => [run.job, run]));
   const lastOf = (job) => lastRuns.get(job.name);
   const columns = [
     { name: "Name", value: (job) => job.name },
     {
       name: "Last run",
-      value: (job) => lastOf(job)?.state ?? "",
+      value: (job) => stateOf(lastOf(job) ?? { state: "" }),
       isState: true,
       width: 20,
       cell: (job) => html`<${LastRun} run=${lastOf(job)} isCut=${runs.isCut} />`,
@@ -29,11 +41,11 @@ export function Jobs() {
     { name: "Description", value: (job) => job.description },
     { name: "Image or command", value: actionOf },
   ];
-  return html`<${Heading} title="Jobs" />
+  return html`<${Heading} title="Jobs"><${NamespaceFilter} /><//>
     <${Waiting} source=${jobs}>
       <${DataTable} name="jobs" columns=${columns} rows=${jobs.items} isCut=${jobs.isCut} keyOf=${(job) => job.name}
         linkOf=${(job) => to(["jobs", job.name])}
-        empty=${html`There are no jobs. <code>decube jobs create</code> publishes one.`} />
+        empty=${emptyTextOf(jobs, html`There are no jobs. <code>decube jobs create</code> publishes one.`)} />
     <//>`;
 }
 
@@ -46,37 +58,39 @@ function actionOf({ steps, image_name: image, command }) {
 /** @param {{run: any, isCut: boolean}} props `isCut`: older runs were not read */
 function LastRun({ run, isCut }) {
   if (!run) return html`<span class="soft">${isCut ? "not among the latest" : "–"}</span>`;
-  return html`<a class="quiet" href=${to(["runs", run.id])}><${State}>${run.state}<//></a>
+  return html`<a class="quiet" href=${to(["runs", run.id])}><${State}>${stateOf(run)}<//></a>
     ${" "}<span class="soft"><${Age} of=${run.created_at} /> ago</span>`;
 }
 
 /** @param {{path: string[]}} props */
-export function Job({ path: [name] }) {
-  const jobs = useSource(list("jobs"));
+export function Job({ path }) {
+  const name = path.join("/");
+  const jobs = useSource(scopedList("jobs", { namespace: namespaceOf(name) }));
   const job = jobs.items.find((candidate) => candidate.name === name);
   return html`<nav class="path"><a href=${to(["jobs"])}>Jobs</a></nav><${Heading} title=${name} />
     <${Waiting} source=${jobs}>
       ${
         job
           ? html`<p>${job.description}</p>
+              <${JobFacts} job=${job} />
               ${job.steps.some((step) => step.approval) && html`<${Warnings} key=${job.resource_version} name=${name} />`}
               ${job.steps.length > 0 && html`<${StepGraph} steps=${job.steps} />`}
               <${RunForm} job=${job} />
               <h2>Runs</h2><${RunTable} job=${name} />`
-          : html`<div class="note">There is no job with this name.</div>`
+          : html`<div class="note">${emptyTextOf(jobs, "There is no job with this name.")}</div>`
       }<//>`;
 }
 
 /** What the server warned of when the job was published. @param {{name: string}} props */
 function Warnings({ name }) {
-  const { value } = useLoaded(() => call(`api/v1/jobs/${encodeURIComponent(name)}`));
+  const { value } = useLoaded(() => call(pathOfNamed("jobs", name)));
   return (value?.warnings ?? []).map(
     (warning) => html`<p key=${warning} class="note warning">${warning}</p>`,
   );
 }
 
-/** Upload a file, and return the argument that refers to it. @param {File} file */
-async function upload(file) {
+/** Upload a file, and return the argument that refers to it. @param {File} file @param {string} job */
+async function upload(file, job) {
   if (!crypto.subtle) {
     const hint = "`decube jobs run --upload NAME=PATH` works without it.";
     throw new Failure(400, "the browser needs HTTPS to upload a file", { hint });
@@ -84,32 +98,35 @@ async function upload(file) {
   const digest = new Uint8Array(await crypto.subtle.digest("SHA-256", await file.arrayBuffer()));
   const hex = [...digest].map((byte) => byte.toString(16).padStart(2, "0")).join("");
   const options = { method: "PUT", body: file, type: "application/octet-stream" };
-  return (await call(`api/v1/uploads/${hex}/content`, options)).argument;
+  return (await call(inNamespaceOf(`api/v1/uploads/${hex}/content`, job), options)).argument;
+}
+
+/** Return whether the user has a role to run a job, and is in its groups. @param {any} job */
+function useMayRun({ name, authorized_groups: groups }) {
+  const hasRole = useAllowedForJob("create", "runs", name);
+  const own = useSource(grants()).value;
+  if (!hasRole || !groups?.length) return hasRole;
+  return own ? !own.user || own.isInAny(groups) : undefined;
 }
 
 /** @param {{job: any}} props */
 function RunForm({ job }) {
   const task = useTask();
   const go = useGo();
-  const mayRun = useAllowedOwn("create", "runs");
+  const mayRun = useMayRun(job);
   const parameters = job.env_vars.args ?? [];
   /** @param {SubmitEvent} event */
   const submit = (event) => {
     event.preventDefault();
-    const form = new FormData(/** @type {HTMLFormElement} */ (event.target));
-    // An emptied field with a default means "", or the server would apply the default again.
-    const hasDefault = (name) => parameters.some((each) => each.name === name && each.default);
-    const filled = [...form].filter(([name, value]) =>
-      value instanceof File ? value.name : value || hasDefault(name),
-    );
+    const filled = filledIn(/** @type {HTMLFormElement} */ (event.target), parameters);
     void task.run(`Run ${job.name}`, async () => {
       const values = await Promise.all(
         filled.map(async ([name, value]) => [
           name,
-          value instanceof File ? await upload(value) : value,
+          value instanceof File ? await upload(value, job.name) : value,
         ]),
       );
-      const { run } = await call("api/v1/runs", {
+      const { run } = await call(inNamespaceOf("api/v1/runs", job.name), {
         method: "POST",
         body: { job: job.name, arguments: Object.fromEntries(values) },
       });
@@ -117,46 +134,27 @@ function RunForm({ job }) {
     });
   };
   return html`<form class="fields" onSubmit=${submit}>
-    ${parameters.map(
-      (
-        parameter,
-      ) => html`<label key=${parameter.name}><span>${parameter.name}${parameter.required && " *"}</span>
-      <${Field} parameter=${parameter} />
-      <small class="soft">${parameter.description}</small></label>`,
-    )}
+    <${Parameters} parameters=${parameters} failure=${task.failure} />
     ${mayRun && html`<button class="primary" aria-busy=${task.isRunning}>Run</button>`}
-    ${mayRun === false && html`<p class="soft">Your roles do not allow running jobs.</p>`}
-    ${task.failure && html`<${Problem} failure=${task.failure} />`}
+    ${mayRun === false && html`<p class="soft">Your roles do not allow running jobs like this one.</p>`}
+    ${task.failure && !isAtField(task.failure, parameters) && html`<${Problem} failure=${task.failure} />`}
   </form>`;
-}
-
-/** @param {{parameter: any}} props */
-function Field({ parameter }) {
-  const { name, type, choices = [], pattern, required, secret, default: usual = "" } = parameter;
-  if (type === "file") return html`<input name=${name} required=${required} type="file" />`;
-  const values = type === "boolean" ? ["true", "false"] : choices;
-  if (values.length) {
-    const chosen = type === "boolean" ? usual.toLowerCase() : usual;
-    return html`<select name=${name} required=${required && !usual}>
-      ${!usual && html`<option></option>`}
-      ${values.map((value) => html`<option key=${value} value=${value} selected=${value === chosen}>${value}</option>`)}
-    </select>`;
-  }
-  // An input would drop the line breaks.
-  if (usual.includes("\n") && !secret) {
-    return html`<textarea name=${name} required=${required} defaultValue=${usual}></textarea>`;
-  }
-  return html`<input name=${name} required=${required} defaultValue=${usual} autocomplete="off"
-    type=${secret ? "password" : "text"} pattern=${pattern || undefined} />`;
 }
 
 /** @param {{job?: string}} props */
 export function RunTable({ job }) {
-  const runs = useSource(list("runs", job ? new URLSearchParams({ job }).toString() : ""));
+  const filters = chosenRunFilters();
+  const scope = job
+    ? { namespace: namespaceOf(job), job: shortName(job) }
+    : { namespace: chosenNamespace(), job: "" };
+  const runs = useSource(scopedList("runs", { ...scope, ...filters }));
+  const empty = Object.values(filters).some(Boolean)
+    ? "No run matches the filters."
+    : "There are no runs.";
   const columns = [
     ...(job ? [] : [{ name: "Job", value: (run) => run.job }]),
     { name: "Run", value: (run) => run.id },
-    stateColumn("State", (run) => run.state),
+    stateColumn("State", stateOf),
     { name: "Exit code", value: (run) => run.exit_code ?? "" },
     { name: "Reason", value: (run) => run.reason },
     { name: "User", value: (run) => run.user },
@@ -168,10 +166,20 @@ export function RunTable({ job }) {
       cell: (run) => html`<${Duration} of=${run} />`,
     },
     ageColumn("Created", (run) => run.created_at),
+    {
+      name: "Labels",
+      value: (run) =>
+        Object.entries(run.labels)
+          .map((pair) => pair.join("="))
+          .join(" "),
+      isExtra: true,
+    },
   ];
-  return html`<${Waiting} source=${runs}>
+  // Outside of `Waiting`, the filters keep the focus while the list loads.
+  return html`<div class="filters">${!job && html`<${NamespaceFilter} />`}<${RunFilters} /></div>
+    <${Waiting} source=${runs}>
     <${DataTable} name="runs" columns=${columns} rows=${runs.items} isCut=${runs.isCut} keyOf=${(run) => run.id}
-      linkOf=${(run) => to(["runs", run.id])} empty="There are no runs." /><//>`;
+      linkOf=${(run) => to(["runs", run.id])} empty=${emptyTextOf(runs, empty)} /><//>`;
 }
 
 export function Runs() {

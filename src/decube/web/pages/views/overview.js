@@ -1,7 +1,7 @@
 // The start page: the server's health, and the problems that need attention.
 import { html } from "../core/html.js";
 import { NODES, PODS, table } from "../core/kubernetes.js";
-import { list, replication } from "../core/lists.js";
+import { list, replication, scopedList } from "../core/lists.js";
 import { plainPods } from "../core/plain_pods.js";
 import { to, toKind, toObject } from "../core/router.js";
 import { has, server } from "../core/server.js";
@@ -20,6 +20,7 @@ import { Chart } from "../show/chart.js";
 import { Age } from "../show/time.js";
 import { Attention } from "./attention.js";
 import { Health, membersOf, nameOf } from "./clusters.js";
+import { stateOf } from "./jobs/facts.js";
 
 /** The lines of a list in a card. */
 const LINES_MAX = 4;
@@ -30,6 +31,7 @@ export function Overview() {
   const { state, failure } = useSource(server);
   if (failure?.status === 403 && token()) {
     return html`<${Heading} title="Overview" /><${Attention} />
+      ${has("jobs") && html`<div class="cards"><${Runs} /></div>`}
       <p class="soft">Your roles do not include the state of the server (get nodeinfo.decube).</p>`;
   }
   return html`
@@ -205,13 +207,16 @@ function Nodes() {
 }
 
 function Runs() {
-  const runs = useSource(list("runs", `limit=${LINES_MAX - 1}`));
-  const { items, isLoaded, isCut } = useSource(list("runs", "state=RUNNING"));
+  const runs = useSource(scopedList("runs", { limit: `${LINES_MAX - 1}` }));
+  const { items, isLoaded, isCut } = useSource(scopedList("runs", { state: "RUNNING" }));
+  if (runs.isDenied) return null;
+  const awaiting = items.filter((run) => run.awaiting_approval?.length).length;
   const running = isLoaded ? `${count(items.length)}${isCut ? "+" : ""}` : "…";
   return html`<${Card} title="Job runs" href=${to(["runs"])} source=${runs}>
     <p class="figure">${running} <small>running</small></p>
+    ${awaiting > 0 && html`<a href=${to(["runs"], { state: "AWAITING_APPROVAL" })}>${count(awaiting)} awaiting approval</a>`}
     <ul class="list">${runs.items.map(
       (run) => html`<li key=${run.id}><a href=${to(["runs", run.id])}>${run.job}</a>
-        <${State}>${run.state}<//><span class="soft"><${Age} of=${run.created_at} /> ago</span></li>`,
+        <${State}>${stateOf(run)}<//><span class="soft"><${Age} of=${run.created_at} /> ago</span></li>`,
     )}</ul><//>`;
 }

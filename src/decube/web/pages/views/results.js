@@ -1,12 +1,18 @@
 // What a run has produced: its log, values and files.
 import { request } from "../core/api.js";
 import { html, useState } from "../core/html.js";
+import { useAllowedForJob } from "../core/permissions.js";
 import { DescriptionList, Pairs, Problem, size } from "../show/basics.js";
 import { Log } from "../show/log.js";
 
 /** @param {{run: any, name: string}} props */
 export function RunLog({ run, name }) {
-  return html`<${Log} key=${run.attempt} path="api/v1/runs/${run.id}/log?follow=true" name=${name} />`;
+  const mayRead = useAllowedForJob("get", "runs/log", run.job, run.id);
+  if (mayRead === false) return html`<p class="soft">Your roles do not include this log.</p>`;
+  return (
+    mayRead &&
+    html`<${Log} key=${run.attempt} path="api/v1/runs/${run.id}/log?follow=true" name=${name} />`
+  );
 }
 
 /** Save a file of a run. A link would not send the token. @param {string} id @param {string} name */
@@ -23,8 +29,9 @@ async function download(id, name) {
 }
 
 /** @param {{run: any}} props */
-export function Results({ run: { id, outputs = {}, files = [] } }) {
+export function Results({ run: { id, job, outputs = {}, files = [] } }) {
   const [failure, setFailure] = useState(/** @type {any} */ (null));
+  const mayDownload = useAllowedForJob("get", "runs/files", job, id);
   const save = (name) => download(id, name).then(() => setFailure(null), setFailure);
   const buttons = files.map(
     (file) => html`<button key=${file.name} onClick=${() => void save(file.name)}>${file.name}
@@ -34,7 +41,7 @@ export function Results({ run: { id, outputs = {}, files = [] } }) {
   if (!hasOutputs && !files.length) return null;
   return html`<${DescriptionList} entries=${[
     ["Outputs", hasOutputs ? html`<${Pairs} of=${outputs} />` : ""],
-    ["Files", files.length ? buttons : ""],
+    ["Files", mayDownload && files.length ? buttons : files.map((file) => file.name).join(", ")],
   ]} />
     ${failure && html`<${Problem} failure=${failure} />`}`;
 }

@@ -1,14 +1,16 @@
 // Schedules, and a calendar of their runs in the next days.
 import { call } from "../core/api.js";
 import { html, useMemo, useState } from "../core/html.js";
-import { list } from "../core/lists.js";
-import { IfAllowed, useAllowedOwn } from "../core/permissions.js";
+import { namespaceOf, pathOfNamed, shortName } from "../core/job_names.js";
+import { scopedList } from "../core/lists.js";
+import { IfAllowed } from "../core/permissions.js";
 import { to } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { Heading, Problem, Waiting } from "../show/basics.js";
 import { useTask } from "../show/dialog.js";
 import { DataTable, stateColumn } from "../show/table.js";
 import { Age, useNow } from "../show/time.js";
+import { chosenNamespace, emptyTextOf, NamespaceFilter } from "./jobs/filters.js";
 
 const DAYS = 7;
 /** Midnight is at a multiple of this in every time zone. */
@@ -19,15 +21,21 @@ const TIME = new Intl.DateTimeFormat([], { hour: "2-digit", minute: "2-digit" })
 
 export function Schedules() {
   // The calendar moves on at midnight, but the list is read only after a change, such as a launch.
-  const schedules = useSource(list("schedules", `next=${NEXT_MAX}&next_days=${2 * DAYS + 1}`));
-  const mayRun = useAllowedOwn("create", "runs");
+  const schedules = useSource(
+    scopedList("schedules", {
+      namespace: chosenNamespace(),
+      next: `${NEXT_MAX}`,
+      next_days: `${2 * DAYS + 1}`,
+    }),
+  );
   const task = useTask();
   const [started, setStarted] = useState("");
   /** @param {string} name @param {string} action */
   const act = (name, action) =>
     task.run(`Schedule ${name}`, async () => {
       setStarted("");
-      setStarted((await call(`api/v1/schedules/${name}/${action}`, { method: "POST" })).id);
+      setStarted((await call(pathOfNamed("schedules", name, `/${action}`), { method: "POST" })).id);
+      schedules.refresh();
     });
   // It takes long with hundreds of schedules, and must not hold up typing in the filter.
   const calendar = useMemo(
@@ -55,19 +63,20 @@ export function Schedules() {
       value: () => "",
       width: 18,
       cell: (schedule) => html`
-      ${mayRun && html`<button onClick=${() => void act(schedule.name, "trigger")}>Run now</button>`}
-      <${IfAllowed} verb="update" resource="schedules" name=${schedule.name}>
+      <${IfAllowed} verb="create" resource="runs" namespace=${namespaceOf(schedule.name)}>
+        <button onClick=${() => void act(schedule.name, "trigger")}>Run now</button><//>
+      <${IfAllowed} verb="update" resource="schedules" namespace=${namespaceOf(schedule.name)} name=${shortName(schedule.name)}>
         <button onClick=${() => void act(schedule.name, schedule.paused ? "resume" : "pause")}>
           ${schedule.paused ? "Resume" : "Pause"}</button><//>`,
     },
   ];
-  return html`<${Heading} title="Schedules" />
+  return html`<${Heading} title="Schedules"><${NamespaceFilter} /><//>
     ${task.failure && html`<${Problem} failure=${task.failure} />`}
     <div role="status">${started && html`<p>Started <a href=${to(["runs", started])}>run ${started}</a>.</p>`}</div>
     <${Waiting} source=${schedules}>
       <${DataTable} name="schedules" columns=${columns} rows=${schedules.items} isCut=${schedules.isCut}
         keyOf=${(schedule) => schedule.name}
-        empty=${html`There are no schedules. <code>decube jobs schedule create</code> creates one.`} />
+        empty=${emptyTextOf(schedules, html`There are no schedules. <code>decube jobs schedule create</code> creates one.`)} />
       ${calendar}
     <//>`;
 }

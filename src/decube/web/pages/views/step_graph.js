@@ -53,11 +53,13 @@ function columnsOf(boxes) {
 
 /** Return what a step does in a few words. @param {any} step of a job or of a run */
 function kindOf(step) {
-  const machines = step.is_fan_out ? step.runs.length : 0;
-  if (machines && step.finished_at) return machines === 1 ? "1 machine" : `${machines} machines`;
-  if (machines) return `${step.runs.filter((run) => run.finished_at).length} of ${machines} done`;
+  const total = step.is_fan_out || step.is_loop ? step.runs.length : 0;
+  const noun = step.is_loop ? "item" : "machine";
+  if (total && step.finished_at) return `${total} ${noun}${total === 1 ? "" : "s"}`;
+  if (total) return `${step.runs.filter((run) => run.finished_at).length} of ${total} done`;
   if (step.when && step.when !== "success") return step.when === "always" ? "always" : "on failure";
   if (step.is_fan_out || step.fan_out) return "each machine";
+  if (step.is_loop || step.for_each) return "each item";
   return step.approval ? "approval" : step.job ? "job" : "command";
 }
 

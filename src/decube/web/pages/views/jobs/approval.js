@@ -1,0 +1,91 @@
+// A step that awaits approval: what is decided on, and a form for the values that it asks for.
+import { call } from "../../core/api.js";
+import { grants } from "../../core/grants.js";
+import { html, useRef, useState } from "../../core/html.js";
+import { runWithSteps } from "../../core/lists.js";
+import { useAllowedForJob } from "../../core/permissions.js";
+import { useSource } from "../../core/source.js";
+import { visible } from "../../show/text.js";
+import { Age } from "../../show/time.js";
+import { filledIn, isAtField, Parameters } from "./parameters.js";
+
+/** @typedef {ReturnType<typeof import("../../show/dialog.js").useTask>} Task */
+
+/** @param {{run: any, step: any, task: Task}} props */
+export function Approval({ run, step, task }) {
+  const { groups, message, expires_at: expiry, allow_requester: isForRequester } = step.approval;
+  const own = useSource(grants()).value;
+  const isRequester = !isForRequester && own?.user === run.user;
+  const isApprover = own && (!own.user || (own.isInAny(groups) && !isRequester));
+  const mayApprove = useAllowedForJob("create", "runs/approve", run.job, run.id) && isApprover;
+  const mayReject = useAllowedForJob("create", "runs/reject", run.job, run.id) && isApprover;
+  return html`<section class="note approval" aria-label="Approval of ${step.name}">
+    <h2>Step ${step.name} awaits approval</h2>
+    ${message && html`<p>${visible(message)}</p>`}
+    <${Subject} approval=${step.approval} />
+    <p class="soft">A member of ${groups.join(" or ")} decides${!isForRequester && `, but not ${run.user}`}.
+      ${expiry && html` The request expires <${Age} of=${expiry} />.`}</p>
+    ${
+      (mayApprove || mayReject) &&
+      html`<${Decision} run=${run} step=${step} task=${task} mayApprove=${mayApprove} mayReject=${mayReject} />`
+    }
+  </section>`;
+}
+
+/** @param {{approval: any}} props */
+function Subject({ approval: { arguments: given, outputs, values, has_all_outputs: isComplete } }) {
+  const rows = [
+    ...Object.entries(given).map((pair) => ["parameter", ...pair]),
+    ...outputs.map(({ step, key, name, value }) => [
+      `output of ${step}${key && `/${key}`}`,
+      name,
+      value,
+    ]),
+    ...Object.entries(values).map((pair) => ["earlier approval", ...pair]),
+  ];
+  return html`${
+    rows.length > 0 &&
+    html`<div class="plain subject" tabindex="0" role="region" aria-label="Parameters and outputs"><table>
+      <thead><tr><th scope="col">Name</th><th scope="col">Value</th><th scope="col">From</th></tr></thead>
+      <tbody>${rows.map(
+        ([source, name, value]) => html`<tr><td>${name}</td>
+          <td><pre>${visible(value)}</pre></td><td class="soft">${visible(source)}</td></tr>`,
+      )}</tbody></table></div>`
+  }
+    ${!isComplete && html`<p>Some outputs did not fit here. The steps below have all of them.</p>`}
+    ${Object.keys(values).length > 0 && html`<p>This approval is requested again. Its values cannot change.</p>`}`;
+}
+
+/** @param {{run: any, step: any, task: Task, mayApprove: boolean, mayReject: boolean}} props */
+function Decision({ run, step, task, mayApprove, mayReject }) {
+  const form = useRef(/** @type {HTMLFormElement | null} */ (null));
+  const [comment, setComment] = useState("");
+  const [invalid, setInvalid] = useState(/** @type {any} */ (null));
+  const isAsking = mayApprove && !Object.keys(step.approval.values).length;
+  const parameters = isAsking ? step.approval.parameters : [];
+  /** @param {"approve" | "reject"} decision @param {object} [values] */
+  const decide = (decision, values) =>
+    task.run(`Step ${step.name} of run ${run.id}`, async () => {
+      const path = `api/v1/runs/${run.id}/steps/${encodeURIComponent(step.name)}/${decision}`;
+      setInvalid(null);
+      try {
+        await call(path, { method: "POST", body: { comment, values } });
+      } catch (failure) {
+        if (!form.current?.isConnected || !isAtField(failure, parameters)) throw failure;
+        setInvalid(failure);
+      }
+      runWithSteps(run.id).refresh();
+    });
+  const approve = () => {
+    const filled = filledIn(/** @type {HTMLFormElement} */ (form.current), parameters);
+    void decide("approve", parameters.length ? Object.fromEntries(filled) : undefined);
+  };
+  // It has no submit button, so Enter approves nothing.
+  return html`<form ref=${form} noValidate onSubmit=${(event) => event.preventDefault()}>
+    ${parameters.length > 0 && html`<div class="fields"><${Parameters} parameters=${parameters} failure=${invalid} /></div>`}
+    <div class="line">
+      <label>Comment<input value=${comment} onInput=${(event) => setComment(event.target.value)} /></label>
+      ${mayApprove && html`<button type="button" class="primary" aria-busy=${task.isRunning} onClick=${approve}>Approve</button>`}
+      ${mayReject && html`<button type="button" class="danger" aria-busy=${task.isRunning} onClick=${() => void decide("reject")}>Reject</button>`}
+    </div></form>`;
+}

@@ -1,0 +1,321 @@
+"""The jobs and workflows of a team in a real browser, for users with roles in one namespace."""
+
+from __future__ import annotations
+
+import json
+from contextlib import ExitStack, closing
+from typing import TYPE_CHECKING, Any
+
+import httpx
+import pytest
+from playwright.sync_api import expect
+from tests.support.browser import accessibility_problems, browser
+from tests.support.cli import Cli
+from tests.support.jobs.executor_process import ExecutorProcess
+from tests.support.orchestrator.server import Orchestrator
+from tests.support.waiting import wait_until
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from playwright.sync_api import Browser, Page, Response
+
+    SignIn = Callable[[str, str], Page]
+
+MARKUP = "<img src=x onerror=alert(1)>"
+WAIT_MS = 30_000
+RESTART = {
+    "name": "restart",
+    "labels": {"tier": "web"},
+    "env_vars": {"args": [{"name": "source", "type": "file"}]},
+    "command": ["sh", "-c", "echo restarted; cat $source /dev/null > $DECUBE_RESULTS/copy.txt"],
+    "results": ["copy.txt"],
+}
+PURGE = {
+    "name": "purge",
+    "workflow_timeout_seconds": 3600,
+    "env_vars": {"args": [{"name": "reason", "default": MARKUP}]},
+    "steps": [
+        {
+            "name": "find",
+            "outputs": ["TABLES"],
+            "command": ["sh", "-c", 'echo "TABLES=events,a/b?c" >> "$DECUBE_OUTPUTS"'],
+        },
+        {
+            "name": "ask",
+            "needs": ["find"],
+            "approval": {
+                "groups": ["leads"],
+                "message": "Purge ${find.TABLES}?",
+                "parameters": [
+                    {"name": "days", "type": "integer", "required": True},
+                    {"name": "mode", "choices": ["soft", "hard"]},
+                ],
+            },
+        },
+        {
+            "name": "purge",
+            "needs": ["ask"],
+            "for_each": {"step": "find", "value": "TABLES", "separator": ","},
+            "inputs": [{"step": "ask", "value": "days"}],
+            "command": ["sh", "-c", 'echo "keeping $days days of $ITEM"'],
+        },
+    ],
+}
+ROLE_FOR_ONE_JOB = """
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: restart, namespace: shop}
+rules:
+  - {apiGroups: [decube], resources: [jobs], resourceNames: [restart], verbs: [get]}
+  - apiGroups: [decube]
+    resources: [runs, runs/log]
+    resourceNames: [restart]
+    verbs: [create, get, list]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: restart, namespace: shop}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: restart}
+subjects: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: otto}]
+"""
+
+
+class Teams:
+    """A server with the jobs of two teams and a global one. Its API acts for an administrator."""
+
+    def __init__(self, server: Orchestrator) -> None:
+        self.address = server.rest_address
+        self._cli = Cli({"DECUBE_ADDRESS": self.address, "HOME": str(server.directory)})
+        self.decube("access", "init", "--user", "root", "--yes")
+        groups = {"ada": "system:masters", "lea": "leads", "ed": "leads", "vic": "x", "otto": "x"}
+        self.tokens = {user: self.token(user, "--group", group) for user, group in groups.items()}
+
+    def decube(self, *words: str, typed: str = "") -> str:
+        done = self._cli(*words, typed=typed)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def token(self, *words: str) -> str:
+        return str(
+            json.loads(self.decube("access", "tokens", "create", *words, "-o", "json"))["token"]
+        )
+
+    def call(self, method: str, path: str, body: object = None) -> Any:
+        response = httpx.request(
+            method,
+            f"http://{self.address}/api/v1/{path}",
+            json=body,
+            headers={"Authorization": f"Bearer {self.tokens['ada']}"},
+            timeout=30,
+        )
+        assert response.is_success, response.text
+        return response.json()
+
+    def start(self, job: str) -> str:
+        return str(self.call("POST", "runs?namespace=shop", {"job": job})["run"]["id"])
+
+
+@pytest.fixture(scope="module")
+def teams(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Teams]:
+    directory = tmp_path_factory.mktemp("server")
+    with Orchestrator(directory) as server:
+        server.ensure_started()
+        teams = Teams(server)
+        for namespace in ("shop", "bank"):
+            server.kubectl("create", "namespace", namespace)
+        for user, role in (("lea", "admin"), ("ed", "edit"), ("vic", "view")):
+            teams.decube("access", "grant", role, "--user", user, "--namespace", "shop")
+        teams.decube("apply", "-f", "-", typed=ROLE_FOR_ONE_JOB)
+        for namespace, job in (
+            ("shop", RESTART),
+            ("shop", PURGE),
+            ("bank", {"name": "audit", "command": ["true"]}),
+            ("", {"name": "backup", "command": ["true"]}),
+        ):
+            teams.call("POST", f"jobs?namespace={namespace}", job)
+        nightly = {"name": "nightly", "job": "restart", "cron": "0 3 1 1 *"}
+        teams.call("POST", "schedules?namespace=shop", nightly)
+        executor = ExecutorProcess(directory / "executor", teams.address)
+        label = "namespace.decube.io/shop=true"
+        token = teams.token("--executor", executor.name, "--label", label)
+        with closing(executor):
+            executor.start(environment={"DECUBE_TOKEN": token})
+            yield teams
+
+
+@pytest.fixture(scope="module")
+def chromium() -> Iterator[Browser]:
+    with browser() as running:
+        yield running
+
+
+@pytest.fixture
+def sign_in(teams: Teams, chromium: Browser) -> Iterator[SignIn]:
+    """Return a function that opens a view for a user. A denial or script error fails the test."""
+    problems: list[str] = []
+
+    def keep_denial(response: Response) -> None:
+        # Its denial is how the page learns that it must poll.
+        if response.status == 403 and "/api/v1/live" not in response.url:
+            problems.append(response.url)
+
+    def open_view(user: str, view: str) -> Page:
+        context = contexts.enter_context(chromium.new_context())
+        token = json.dumps(teams.tokens[user])
+        context.add_init_script(f"sessionStorage.setItem('decube.token', {token})")
+        page = context.new_page()
+        page.on("response", keep_denial)
+        page.on("pageerror", lambda error: problems.append(str(error)))
+        page.goto(f"http://{teams.address}/#/{view}")
+        return page
+
+    with ExitStack() as contexts:
+        yield open_view
+    assert problems == []
+
+
+def open_link(page: Page, name: str) -> None:
+    page.get_by_role("link", name=name, exact=True).first.click()
+
+
+def expect_first_column(page: Page, *texts: str) -> None:
+    expect(page.locator("tbody tr > :first-child")).to_have_text(list(texts), timeout=WAIT_MS)
+
+
+def buttons_of(page: Page) -> list[str]:
+    """Return the actions of a view, once its access reviews have ended."""
+    page.wait_for_load_state("networkidle")
+    return page.locator(
+        "main :is(.tools, form, td, .step-heading) button:visible"
+    ).all_inner_texts()
+
+
+def test_an_editor_runs_the_jobs_and_schedules_of_the_team(sign_in: SignIn) -> None:
+    page = sign_in("ed", "")
+    page.get_by_role("heading", name="Job runs").wait_for()
+    expect(page.get_by_role("link", name="Executors")).to_be_hidden()
+    open_link(page, "Jobs")
+    expect_first_column(page, "shop/purge", "shop/restart")
+    open_link(page, "shop/restart")
+    file = {"name": "a.txt", "mimeType": "text/plain", "buffer": b"uploaded\n"}
+    page.get_by_label("source").set_input_files(file)  # type: ignore[arg-type]
+    page.locator("form").get_by_role("button", name="Run").click()
+    page.get_by_role("log").get_by_text("restarted").wait_for()
+    with page.expect_download() as download:
+        page.get_by_role("button", name="copy.txt").click()
+    assert download.value.path().read_text() == "uploaded\n"
+    open_link(page, "Schedules")
+    page.get_by_role("button", name="Pause").click()
+    page.get_by_role("button", name="Resume").click()
+    page.get_by_role("button", name="Pause").wait_for()
+    page.get_by_role("button", name="Run now").click()
+    page.get_by_role("status").get_by_role("link").wait_for()
+    assert not page.get_by_role("alert").count()
+
+
+def test_a_viewer_follows_a_run_and_has_no_buttons(teams: Teams, sign_in: SignIn) -> None:
+    page = sign_in("vic", f"runs/{teams.start('purge')}")
+    page.get_by_text("Purge events,a/b?c?").wait_for()
+    page.get_by_role("log").wait_for()
+    assert buttons_of(page) == []
+    open_link(page, "shop/purge")
+    page.get_by_text("do not allow running").wait_for()
+    assert not page.get_by_role("alert").count()
+
+
+def test_a_role_for_one_job_shows_and_runs_only_that(teams: Teams, sign_in: SignIn) -> None:
+    teams.start("purge")
+    page = sign_in("otto", "jobs")
+    expect_first_column(page, "shop/restart")
+    expect(page.get_by_role("link", name="Schedules")).to_be_hidden()
+    open_link(page, "shop/restart")
+    page.locator("form").get_by_role("button", name="Run").click()
+    page.get_by_role("log").get_by_text("restarted").wait_for()
+    page.get_by_role("button", name="Run again").wait_for()
+    assert not page.get_by_role("button", name="copy.txt").count()
+    open_link(page, "Runs")
+    page.get_by_role("columnheader", name="Job").wait_for()
+    assert set(page.locator("tbody tr > :first-child").all_inner_texts()) == {"shop/restart"}
+    page.evaluate("location.hash = '#/schedules'")
+    page.get_by_text("Your roles do not include these schedules.").wait_for()
+    assert not page.get_by_role("alert").count()
+
+
+def test_an_administrator_filters_by_namespace_label_and_approval(
+    teams: Teams, sign_in: SignIn
+) -> None:
+    plain, waiting = teams.start("restart"), teams.start("purge")
+    page = sign_in("ada", "jobs?sort=Name")
+    page.get_by_role("link", name="bank/audit").wait_for()
+    page.get_by_label("Namespace").select_option("bank")
+    expect_first_column(page, "bank/audit")
+    page.get_by_label("Namespace").select_option(label="Global")
+    expect_first_column(page, "backup")
+    open_link(page, "Runs")
+    page.get_by_label("awaiting approval").check()
+    page.get_by_role("row").filter(has_text=waiting).get_by_text("AWAITING_APPROVAL").wait_for()
+    expect(page.get_by_text(plain)).to_be_hidden()
+    assert accessibility_problems(page) == []
+    page.get_by_label("awaiting approval").uncheck()
+    page.get_by_label("Label selector").fill("tier=web")
+    page.keyboard.press("Enter")
+    expect(page.get_by_text(waiting)).to_be_hidden()
+    page.get_by_text(plain).wait_for()
+
+
+def test_an_approval_takes_values_for_a_loop_that_can_be_restarted(sign_in: SignIn) -> None:
+    requester = sign_in("ed", "jobs/shop/purge")
+    requester.locator("form").get_by_role("button", name="Run").click()
+    requester.get_by_role("region", name="Approval of ask").wait_for()
+    requester.get_by_role("button", name="Cancel").wait_for()
+    page = sign_in("lea", requester.url.partition("#/")[2])
+    approval = page.get_by_role("region", name="Approval of ask")
+    approval.get_by_role("row", name="TABLES events,a/b?c output of find").wait_for()
+    approval.get_by_text(MARKUP).wait_for()
+    page.get_by_text("60m, ends in").wait_for()
+    days = approval.get_by_label("days")
+    days.fill("many")
+    approval.get_by_role("button", name="Approve").click()
+    approval.locator("label", has_text="days *").get_by_role("alert").wait_for()
+    expect(days).to_be_focused()
+    assert accessibility_problems(page) == []
+    assert buttons_of(requester) == ["Cancel"]
+    days.fill("30")
+    approval.get_by_role("button", name="Approve").click()
+
+    page.get_by_role("button", name="Run again").wait_for()
+    open_link(page, "a/b?c")
+    page.get_by_role("log").get_by_text("keeping 30 days of a/b?c").wait_for()
+    open_link(page, "events")
+    page.get_by_role("log").get_by_text("keeping 30 days of events").wait_for()
+    page.get_by_role("button", name="Restart from this step").click()
+    page.get_by_role("dialog", name="Restart from purge?").get_by_role(
+        "button", name="Restart"
+    ).click()
+    page.get_by_text("Retry of").wait_for()
+    page.get_by_role("region", name="Steps").get_by_text("find", exact=True).click()
+    page.get_by_text("Reused from").wait_for()
+
+
+def test_a_run_that_timed_out_shows_which_of_hundreds_of_items_ran(
+    teams: Teams, sign_in: SignIn
+) -> None:
+    loop = {"items": [f"table-{number}" for number in range(300)], "parallel_max": 1}
+    step = {"name": "dump", "for_each": loop, "command": ["sleep", "600"]}
+    job = {"name": "slow", "workflow_timeout_seconds": 1, "steps": [step]}
+    teams.call("POST", "jobs?namespace=shop", job)
+    run_id = teams.start("slow")
+    wait_until(lambda: teams.call("GET", f"runs/{run_id}")["run"]["finished_at"], "it timed out")
+    teams.call("DELETE", "jobs/slow?namespace=shop")
+    page = sign_in("vic", f"runs/{run_id}")
+    page.get_by_text("1s, reached").wait_for()
+    rows = page.get_by_role("region", name="The items of dump").locator("tbody tr")
+    expect(rows).to_have_count(300)
+    page.get_by_role("button", name="299").click()
+    expect(rows).to_have_count(299)
+    page.get_by_label("Filter items").fill("table-29")
+    expect(rows).to_have_count(11)
+    open_link(page, "table-299")
+    page.get_by_text("There is no log of dump for table-299").wait_for()
+    assert accessibility_problems(page) == []
