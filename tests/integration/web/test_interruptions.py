@@ -406,7 +406,7 @@ def test_a_double_click_starts_one_run(server: Orchestrator, page: Page, name: s
     methods: list[str] = []
     page.on("request", lambda request: methods.append(request.method))
     page.get_by_role("button", name="Run again").dblclick()
-    page.get_by_role("button", name="Approve").wait_for()
+    page.get_by_role("region", name="Approval of ask").wait_for()
     assert methods.count("POST") == 1
 
 

@@ -101,7 +101,7 @@ class Teams:
             json.loads(self.decube("access", "tokens", "create", *words, "-o", "json"))["token"]
         )
 
-    def call(self, method: str, path: str, body: object = None) -> Any:
+    def call(self, method: str, path: str, body: object = None) -> dict[str, Any]:
         response = httpx.request(
             method,
             f"http://{self.address}/api/v1/{path}",
@@ -110,7 +110,7 @@ class Teams:
             timeout=30,
         )
         assert response.is_success, response.text
-        return response.json()
+        return dict(response.json())
 
     def start(self, job: str) -> str:
         return str(self.call("POST", "runs?namespace=shop", {"job": job})["run"]["id"])

@@ -5,6 +5,7 @@ import { token } from "./session.js";
 import { Source, shared } from "./source.js";
 
 export const ALL = "*";
+export const ADMINISTRATORS = "system:masters";
 const OWN_GROUP = "decube";
 const CACHED_MS = 30_000;
 

@@ -1,6 +1,6 @@
 // Jobs, their runs, and the machines that run them.
 import { call, Failure } from "../core/api.js";
-import { grants } from "../core/grants.js";
+import { ADMINISTRATORS, grants } from "../core/grants.js";
 import { html } from "../core/html.js";
 import { inNamespaceOf, namespaceOf, pathOfNamed, shortName } from "../core/job_names.js";
 import { list, scopedList } from "../core/lists.js";
@@ -106,7 +106,7 @@ function useMayRun({ name, authorized_groups: groups }) {
   const hasRole = useAllowedForJob("create", "runs", name);
   const own = useSource(grants()).value;
   if (!hasRole || !groups?.length) return hasRole;
-  return own ? !own.user || own.isInAny(groups) : undefined;
+  return own ? !own.user || own.isInAny([...groups, ADMINISTRATORS]) : undefined;
 }
 
 /** @param {{job: any}} props */
