@@ -41,12 +41,13 @@ FLAGS: Final = frozenset(
         *("--follow", "--previous", "-p", "--timestamps", "--prefix", "--all-containers"),
         *("--all-pods", "--stdin", "-i", "--tty", "-t", "-it", "-ti"),
         *("--status", "--dependents", "--exact", "--open", "--url"),
-        *("--long", "--mine", "--in-doubt", "--from-failed"),
+        *("--long", "--mine", "--in-doubt", "--from-failed", "--all-machines"),
     }
 )
 """The boolean options of the commands below. All other options take a value."""
 _SHORT: Final = {"-n": "--namespace", "-c": "--config"}
 _SHORT_OF_POD_COMMANDS: Final = {**_SHORT, "-c": "--container", "-f": "--follow"}
+_LOG_COMMANDS_OF_JOBS: Final = (["jobs", "logs"], ["jobs", "getlogs"])
 _POD_OWNERS: Final = ("daemonset/", "deployment/", "job/", "service/", "statefulset/")
 _ONE, _MANY = 1, sys.maxsize
 COMMANDS: Final[dict[tuple[str, ...], int]] = {
@@ -92,7 +93,8 @@ class CommandLine:
             elif word.startswith("-"):
                 name, equals, value = word.partition("=")
                 is_pod_command = not POD_COMMANDS.isdisjoint(line.arguments[:1])
-                name = (_SHORT_OF_POD_COMMANDS if is_pod_command else _SHORT).get(name, name)
+                is_like_logs = is_pod_command or line.arguments[:2] in _LOG_COMMANDS_OF_JOBS
+                name = (_SHORT_OF_POD_COMMANDS if is_like_logs else _SHORT).get(name, name)
                 if equals:
                     line.options[name] = value
                 elif name not in FLAGS:

@@ -40,6 +40,7 @@ class RestResource:
     `identity` is the identifying field, `form` an example of it, and `id_pattern` matches ids if
     objects also have names. `row` formats a table row; `key_prefix` starts the objects' store keys.
     With `is_distributed`, each server has its own objects, and lists omit those of failed ones.
+    `check_identity` raises `Invalid` for what the server would reject as malformed.
     """
 
     name: str
@@ -51,6 +52,7 @@ class RestResource:
     key_prefix: str = ""
     id_pattern: str = ""
     is_distributed: bool = False
+    check_identity: Callable[[str], object] = str
 
     def parse(self, argument: str) -> str:
         """Return the name or id in an argument like `web` or `pod/web`. Raises `Invalid`."""
@@ -64,10 +66,16 @@ class RestResource:
         return identity
 
     def parse_all(self, arguments: Sequence[str]) -> list[str]:
-        """Parse a non-empty list of arguments like `parse`. Raises `Invalid`."""
+        """Parse a non-empty list of arguments like `parse`. Raises `Invalid`.
+
+        The server rejects a malformed one only after a command has acted on those before it.
+        """
         if not arguments:
             raise Invalid(f"name at least one {self.name}", field=self.name)
-        return [self.parse(argument) for argument in arguments]
+        identities = [self.parse(argument) for argument in arguments]
+        for identity in identities:
+            self.check_identity(identity.rpartition("/")[2])
+        return identities
 
     def find_id(self, client: RestClient, argument: str) -> str:
         """Return the id of the object with this id or name. Raises `Invalid` and `NotFound`."""

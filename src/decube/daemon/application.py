@@ -54,6 +54,7 @@ from decube.kit.log_file import Rotation
 from decube.kit.process.installed_package import installed_package
 from decube.kit.process.memory import trim_heap_periodically
 from decube.kit.tasks import cancel_and_wait
+from decube.model.cluster_objects import ClusterObjectsHook
 from decube.model.replication import NOT_REPLICATED
 from decube.model.reserved_keys import OwnerToken
 from decube.objects.codec import UnreadableRows
@@ -150,12 +151,14 @@ async def open_application(
         access_part,
         LocalAccessPart(access, mode.owner),
     )
-    jobs = await _create_jobs_parts(node, dependencies) if settings.jobs.enabled else None
+    cluster = ClusterObjectsHook()
+    jobs = await _create_jobs_parts(node, dependencies, cluster) if settings.jobs.enabled else None
     parts += jobs or ()
     orchestrator = None
     if settings.orchestrator.enabled:
         orchestrator = await _create_orchestrator(node, dependencies, real_pods, access_part)
         orchestrator.part.namespace_content = jobs[0].content if jobs else None
+        cluster.objects = orchestrator.part.object_fields()
         parts += (orchestrator.part, orchestrator.connection_details)
         if settings.security.issue_certificates:
             await listeners.use_issued_certificate(orchestrator)
@@ -363,7 +366,7 @@ def _store_tasks(
 
 
 async def _create_jobs_parts(
-    node: NodeState, dependencies: _PartDependencies
+    node: NodeState, dependencies: _PartDependencies, cluster: ClusterObjectsHook
 ) -> tuple[JobsPart, *tuple[Part, ...]]:
     await asyncio.to_thread(importlib.import_module, "decube.jobs.part")
     from decube.daemon import job_teams  # noqa: PLC0415 - only with jobs
@@ -389,6 +392,7 @@ async def _create_jobs_parts(
         run_tokens=dependencies.guard.run_tokens,
         parse_quantity=job_teams.parse_quantity,
         withdraw_grants=job_teams.grant_withdrawal(dependencies.guard, dependencies.recovery.gate),
+        cluster=cluster,
     )
     return jobs_parts(needs)
 

@@ -13,6 +13,7 @@ from decube.jobs.admission import AdmittedObjects, NamespaceAdmission
 from decube.jobs.api.authorization import JobAuthorization
 from decube.jobs.api.local_access import LocalAccess
 from decube.jobs.api.rest.authentication import authenticated
+from decube.jobs.api.rest.choices import ChoiceRoutes
 from decube.jobs.api.rest.executors import ExecutorLabelRoutes, ExecutorRoutes
 from decube.jobs.api.rest.files import STREAMED_SUFFIX, FileRoutes
 from decube.jobs.api.rest.jobs import JobRoutes, refine_job_schemas
@@ -27,6 +28,8 @@ from decube.jobs.api.services import JobServices
 from decube.jobs.artifacts.retention import FileRetention
 from decube.jobs.artifacts.service import ArtifactService
 from decube.jobs.artifacts.storage import FileStorage
+from decube.jobs.choices.parameters import ComputedChoices
+from decube.jobs.choices.service import ChoiceService
 from decube.jobs.compat.octavius.registrations import OctaviusRegistrations
 from decube.jobs.definitions.catalog import JobCatalog
 from decube.jobs.definitions.secret_sources.policy import SecretPolicy
@@ -69,6 +72,7 @@ from decube.jobs.workflows.audit import audit_timeouts
 from decube.jobs.workflows.service import WorkflowService
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
+from decube.model.cluster_objects import ClusterObjectsHook
 from decube.serving.part import GrpcCall, Part, Task
 from decube.serving.problem_source import ProblemSource
 from decube.serving.rest.cors import Cors
@@ -109,6 +113,7 @@ class JobsNeeds:
     is_leader: Callable[[], bool]
     kubernetes_secrets: KubernetesSecrets
     peers: Peers | None = None
+    cluster: ClusterObjectsHook = field(default_factory=ClusterObjectsHook)
     run_tokens: RunTokenHooks = field(default_factory=RunTokenHooks)
     parse_quantity: Callable[[str], int]
     withdraw_grants: Callable[[str], Awaitable[None]]
@@ -224,6 +229,18 @@ class JobsPart(Part):
         self._deliveries = DeliveryRetention(store, stored_triggers, self._is_leader, clock)
         self._metrics = AutomationMetrics(store, unreadable, self._receiver, self._sender)
         self._register_metrics(needs.metrics)
+        self._choices = self._connect_choices()
+
+    def _connect_choices(self) -> ChoiceService:
+        """Check computed choices and chosen machines, whatever starts a run."""
+        needs, services = self._needs, self.services
+        computed = ComputedChoices(needs.guard, needs.cluster, services.history, self._clock)
+        choices = ChoiceService(services.jobs.get, computed, services.dispatcher.sessions)
+        services.jobs.authorize_choices = computed.authorize_publisher
+        services.runs.admit_choices = choices.admit_run
+        services.schedules.admit_choices = services.triggers.admit_choices = choices.admit_stored
+        services.workflows.engine.admit_steps = choices.admit_steps
+        return choices
 
     def _connect_identities(self, environments: EnvironmentBuilder) -> None:
         """Let jobs name ServiceAccounts, and let all APIs accept the tokens of their runs."""
@@ -248,6 +265,7 @@ class JobsPart(Part):
             JobRoutes(
                 services.jobs, services.schedules, services.triggers, services.dispatcher.unblock
             ),
+            ChoiceRoutes(self._choices),
             SecretRoutes(services),
             SharedSecretRoutes(services.shared_secrets),
             LogRoutes(services.logs, streams, self.cors, services.authorization.authorize_log),

@@ -29,12 +29,54 @@ UPLOAD_PREFIX: Final = "sha256:"
 OUTPUT_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,127}")
 
 
+class ChoiceSource(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Where the choices of a parameter come from: the cluster's objects, or another job.
+
+    With a `kind`, they are the values of `field`, a JSONPath that is by default the name, in the
+    objects that match `selector`. These are in the job's namespace; a global job names one.
+
+    With a `job`, they are the items of `output` in its latest successful run, read like the list of
+    a `ForEach`. That run can be `max_age_seconds` old; 0 means no limit.
+    """
+
+    kind: str = ""
+    selector: str = ""
+    field: str = ""
+    namespace: str = ""
+    job: str = ""
+    output: str = ""
+    separator: str = ""
+    max_age_seconds: int = 0
+
+
+class MachineRules(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Lets the requester of a run choose among the executors that the job `requires`.
+
+    If a choice is `required`, no run starts without one. The steps of a workflow with `fan_out` use
+    at most `machines_max` machines in all, also without a choice; 0 means no limit.
+    """
+
+    required: bool = False
+    machines_max: int = 0
+
+
+class MachineChoice(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """The executors that match a label `selector`, and have one of `names` if there are any."""
+
+    selector: str = ""
+    names: tuple[str, ...] = ()
+
+
+NO_CHOICE: Final = MachineChoice()
+
+
 class Parameter(msgspec.Struct, frozen=True, omit_defaults=True):
     """A parameter of a job, passed to it as an environment variable of the same name.
 
     `pattern` must match the whole value. The value of a `secret` parameter is treated like the
     job's secrets: encrypted, masked in logs, and never returned. The argument for a `file` is
     `sha256:` and the digest of an upload, and the variable holds the path of a copy.
+    `choices_from` computes the choices whenever a run starts.
     """
 
     name: str
@@ -45,6 +87,7 @@ class Parameter(msgspec.Struct, frozen=True, omit_defaults=True):
     pattern: str = ""
     default: str | None = None
     secret: bool = False
+    choices_from: ChoiceSource | None = None
 
 
 class KubernetesKey(msgspec.Struct, frozen=True):
@@ -350,6 +393,7 @@ class JobSpec(Task, frozen=True, omit_defaults=True):
     steps: tuple[Step, ...] = ()
     workflow_timeout_seconds: int = 0
     restrict_logs: bool = False
+    choose_machines: MachineRules | None = None
 
     @property
     def log_groups(self) -> tuple[str, ...]:

@@ -33,6 +33,7 @@ from decube.model.reserved_addresses import ReservedAddressFields, ReservedAddre
 from decube.orchestrator.api_servers import PeerApiServerTracker
 from decube.orchestrator.bootstrap import bootstrap_cluster, create_system_objects
 from decube.orchestrator.migrations.runner import complete_migrations, try_migrating_objects
+from decube.orchestrator.object_fields import ObjectFields
 from decube.orchestrator.options import DEFAULT_OPTIONS, SCHEDULER, ControlPlaneOptions
 from decube.orchestrator.renewal_forwarding import LeaseRenewalForwarder
 from decube.orchestrator.run_accounts import RunAccounts
@@ -169,6 +170,10 @@ class KubernetesControlPlanePart(Part):
             registrar=registrar,
             is_store_remote=self._is_store_remote,
         )
+
+    def object_fields(self) -> ObjectFields:
+        """Return what lists the computed choices of jobs."""
+        return ObjectFields(self._listers)
 
     def run_accounts(self) -> RunAccounts:
         """Return the source of the ServiceAccounts that jobs name."""

@@ -54,6 +54,9 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "apt-get install": "it installs packages",
         "decube executor start --runtime kubernetes": "it needs the reader's Kubernetes cluster",
     },
+    "job-choices.md": {
+        "": "it needs a team and executors; see tests/integration/jobs/test_choices.py"
+    },
     "job-teams.md": {"": "it needs several users; see tests/integration/jobs/test_namespaces.py"},
     "install.md": {"sudo sh install.sh": _SIGNED},
     "export.md": {"": "it needs two clusters; see tests/integration/transfer/test_kubernetes.py"},

@@ -21,6 +21,7 @@ from decube.client import servers
 from decube.client.rest import RestClient
 from decube.client.routes import EXECUTOR_LABELS, EXECUTORS, SIGNED_TOKENS, TOKENS
 from decube.kit.errors import DecubeError, Denied, Invalid, NotFound, Unimplemented
+from decube.model.names import validate_name
 
 app = App(name="tokens", help="Create, list and revoke tokens.", version_flags=[])
 
@@ -41,6 +42,7 @@ def _token_table_row(token: Object) -> tuple[str, ...]:
 TOKEN: Final = RestResource(
     name="token",
     route=TOKENS,
+    check_identity=validate_name,
     identity="id",
     form="0123456789ab",
     columns=Columns(

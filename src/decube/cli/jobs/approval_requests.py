@@ -42,6 +42,8 @@ def _subject_lines(approval: Object) -> Iterator[str]:
     """Yield the parameters and outputs, which servers of 0.1 do not report."""
     for name, value in approval.get("arguments", {}).items():
         yield f"parameter {name}={shlex.quote(value)}"
+    if machines := approval.get("machines"):
+        yield f"on the machines {', '.join(machines)}"
     outputs = approval.get("outputs", ())
     for output in outputs[:_OUTPUTS_SHOWN_MAX]:
         source = "/".join(filter(None, (output["step"], output["key"])))

@@ -9,6 +9,7 @@ from decube.cli.parsing.groups import add_groups
 _COMMANDS: Final = {
     "Run jobs": {
         "run": "execute:run",
+        "machines": "choices:machines",
         "runs": "runs:runs",
         "status": "runs:status",
         "logs": "logs:logs",

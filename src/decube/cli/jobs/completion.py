@@ -21,11 +21,17 @@ _OPTIONS: Final = {
     "--namespace": "namespace",
     **dict.fromkeys(("--job", "--job-name"), "job"),
     **dict.fromkeys(("--step", "--from-step"), "step"),
+    "--job-id": "run",
+    "--args": "parameter",
+    "--upload": "file parameter",
+    "--from-payload": "parameter name",
+    "--machine": "machine",
+    "--machine-selector": "machine label",
 }
 ARGUMENTS: Final = {
     "run": "job parameter...",
     "delete": "job...",
-    **dict.fromkeys(("describe", "template", "secrets list"), "job"),
+    **dict.fromkeys(("describe", "template", "machines", "secrets list"), "job"),
     **dict.fromkeys(("secrets set", "secrets remove"), "job secret"),
     **dict.fromkeys(("shared-secrets set", "shared-secrets remove"), "shared"),
     **dict.fromkeys(("status", "logs", "files", "download", "steps"), "run"),
@@ -59,7 +65,9 @@ def job_candidates(line: _CommandLine) -> Candidates:
     words = line.arguments[1:]
     depth = 2 if " ".join(words[:2]) in ARGUMENTS else 1
     kinds, given = ARGUMENTS.get(" ".join(words[:depth]), "").split(), words[depth:]
-    run = given[0] if given and given[0].isdigit() else ""
+    first = given[0].removeprefix("run/") if given else line.options.get("--job-id", "")
+    run = first if first.isdigit() else ""
+    job = dict(zip(kinds, given, strict=False)).get("job") or line.options.get("--job-name", "")
     if line.option:
         kind, given = _OPTIONS.get(line.option, ""), []
     elif kinds and not line.current.startswith("-"):
@@ -69,7 +77,6 @@ def job_candidates(line: _CommandLine) -> Candidates:
         return
     if kind in ("", "new"):
         return
-    job = dict(zip(kinds, given, strict=False)).get("job", "")
     for candidate, description in _Sources(line, job, run).of(kind):
         is_new = not any(word.partition("=")[0] == candidate.partition("=")[0] for word in given)
         if kind == "job" and "job..." not in kinds:
@@ -85,7 +92,7 @@ class _Sources:
         self._client = with_local_token(line.client())
         self._current = line.current
         self._option = line.options.get("--namespace", "")
-        self._job = job
+        self._job = job.removeprefix("job/")
         self._run = run
 
     def of(self, kind: str) -> Candidates:
@@ -96,6 +103,10 @@ class _Sources:
             "shared": lambda: self._names(SHARED_SECRETS, "updated_at"),
             "run": self._runs,
             "parameter": lambda: self._parameters(self._variables("args")),
+            "parameter name": lambda: self._parameter_names(is_file=False),
+            "file parameter": lambda: self._parameter_names(is_file=True),
+            "machine": self._machines,
+            "machine label": self._machine_labels,
             "step": lambda: ((step["name"], step["state"]) for step in self._steps()),
             "approval": lambda: self._approvals(has_values=False),
             "decision": lambda: self._approvals(has_values=True),
@@ -117,11 +128,31 @@ class _Sources:
         for run in self._list(RUNS, self._option, _RUNS_MAX):
             yield run["id"], f"{run['job']} {run['state']}"
 
-    def _variables(self, kind: str) -> list[dict[str, Any]]:
+    def _read_job(self, subresource: str = "") -> Any:  # noqa: ANN401 - JSON
+        if not self._job:
+            raise Invalid("the command names no job yet")
         name = qualify(self._option or namespace_of(self._job), self._job)
         query = {"namespace": namespace} if (namespace := namespace_of(name)) else {}
-        path = f"{JOBS}/{quote(short_name(name), safe='')}"
-        return list(self._client.call("GET", path, query=query)["job"]["env_vars"].get(kind, ()))
+        path = f"{JOBS}/{quote(short_name(name), safe='')}{subresource}"
+        return self._client.call("GET", path, query=query)
+
+    def _variables(self, kind: str) -> list[dict[str, Any]]:
+        return list(self._read_job()["job"]["env_vars"].get(kind, ()))
+
+    def _machines(self) -> Candidates:
+        for machine in self._read_job("/machines")["machines"]:
+            yield machine["name"], ",".join(map("=".join, machine["labels"].items()))
+
+    def _machine_labels(self) -> Candidates:
+        earlier = "".join(self._current.rpartition(",")[:2])
+        machines = self._read_job("/machines")["machines"]
+        labels = {label for machine in machines for label in machine["labels"].items()}
+        yield from ((f"{earlier}{key}={value}", "") for key, value in sorted(labels))
+
+    def _parameter_names(self, *, is_file: bool) -> Candidates:
+        for parameter in self._variables("args"):
+            if (parameter.get("type") == "file") == is_file:
+                yield f"{parameter['name']}=", parameter.get("description", "")
 
     def _steps(self) -> list[dict[str, Any]]:
         return self._client.call("GET", f"{RUNS}/{self._run}/steps")["steps"] if self._run else []
@@ -140,6 +171,10 @@ class _Sources:
                 yield prefix, description
             elif parameter.get("type") == "boolean":
                 yield from ((prefix + value, "") for value in ("true", "false"))
+            elif "choices_from" in parameter:
+                for computed in self._read_job("/choices")["parameters"]:
+                    if computed["name"] == parameter["name"]:
+                        yield from ((prefix + value, "") for value in computed["choices"])
             else:
                 yield from ((prefix + value, "") for value in parameter.get("choices", ()))
 

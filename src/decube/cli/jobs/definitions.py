@@ -10,6 +10,7 @@ from typing import Annotated, Final, Literal
 
 from cyclopts import Parameter
 
+from decube.cli.jobs.choices import describe_machine_rules, parameters_with_choices
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.job_files import JobFile, JobFromFile, read_jobs
 from decube.cli.jobs.namespaces import (
@@ -235,9 +236,8 @@ def describe(
     """
     if bool(name) == bool(job_name):
         raise Invalid("name one job: `decube jobs describe NAME`", field="job_name")
-    response = job_client(server).call(
-        "GET", JOB.path(JOB.parse(name or job_name, server.namespace))
-    )
+    client = job_client(server)
+    response = client.call("GET", JOB.path(JOB.parse(name or job_name, server.namespace)))
     if output != "table":
         JOB.print_item(response["job"], output)
         return
@@ -246,7 +246,7 @@ def describe(
     print_line(f"Job Description: {_escape_multiline_text(job['description'])}")
     for title, value in _job_detail_fields(job):
         print_line(f"{title}: {_escape_multiline_text(value)}")
-    parameters = job["env_vars"].get("args") or []
+    parameters = parameters_with_choices(client, job)
     if parameters:
         print_line("Usage with arguments : ")
         rows = [_parameter_row(parameter) for parameter in parameters]
@@ -255,6 +255,8 @@ def describe(
         print_line("")
         print_table(_STEP_COLUMNS, [_step_row(step) for step in steps])
     required = [f"{parameter['name']}=..." for parameter in parameters if parameter.get("required")]
+    if job.get("choose_machines", {}).get("required"):
+        required.append("--machine ...")
     print_line(f"\nRun it with: decube jobs run {' '.join([job['name'], *required])}")
 
 
@@ -272,6 +274,7 @@ def _job_detail_fields(job: Object) -> Iterator[tuple[str, str]]:
         **{name: value for name, value in job.items() if name not in _NOT_IN_DETAILS},
         "timeout_seconds": job["timeout_seconds"] or "no limit",
         "priority": str(job["priority"]),
+        "choose_machines": describe_machine_rules(job),
     }
     for name, value in settings.items():
         title = name.replace("_", " ").capitalize()

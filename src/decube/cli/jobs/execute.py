@@ -10,6 +10,7 @@ from typing import Annotated, Final, TextIO
 from cyclopts import Parameter
 
 from decube.cli.jobs.arguments import parse_argument_lists, parse_arguments, read_argument_file
+from decube.cli.jobs.choices import Machines
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.logs import follow_to_end
 from decube.cli.jobs.namespaces import (
@@ -53,6 +54,7 @@ def run(
     *arguments: str,
     file: ParameterFile = None,
     upload: Uploads = (),
+    machines: Machines = Machines(),
     wait: Annotated[
         bool,
         Parameter(
@@ -87,10 +89,12 @@ def run(
         decube jobs run -n shop deploy version=2
         decube jobs run backup -f parameters.yaml --wait
         decube jobs run import --upload orders=orders.csv
+        decube jobs run restart --machine-selector zone=a
     """
     client, job = job_client(server), JOB.parse(job, server.namespace)
     body = {
         "job": job,
+        **machines.body(),
         "arguments": _collect_arguments(client, job, file, arguments, upload),
         "priority": priority,
         "idempotency_key": idempotency_key,

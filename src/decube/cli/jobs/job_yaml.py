@@ -17,6 +17,7 @@ _STRING_FIELDS: Final = frozenset(
     | {"job", "needs", "arguments", "groups", "message", "machines_of", "undoes"}
     | {"step", "value", "file", "parameter", "equals", "not_equals"}
     | {"items", "items_of", "separator", "service_account"}
+    | {"kind", "selector", "field", "output"}
 )
 """The fields that hold only strings, where YAML would read 3, true or a date as another type."""
 _NUMBERS_BY_LABEL: Final = "max_running_by_label"

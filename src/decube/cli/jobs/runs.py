@@ -1,5 +1,6 @@
 """`decube jobs runs`, `status` and `cancel`."""
 
+import re
 from collections.abc import Sequence
 from typing import Annotated, Any, Final
 
@@ -11,7 +12,7 @@ from decube.cli.jobs.namespaces import (
     JobServer,
     namespace_query,
 )
-from decube.cli.jobs.output import JOB, format_value
+from decube.cli.jobs.output import JOB, describe_machines, format_value
 from decube.cli.jobs.step_tree import print_tree
 from decube.cli.jobs.workflow import read_workflow
 from decube.cli.options import Output
@@ -27,6 +28,7 @@ from decube.kit.errors import Denied, Invalid, NotFound
 from decube.model.qualified_names import namespace_of
 
 _NOT_IN_STATUS: Final = ("attempts", "files", "is_workflow", "resource_version")
+_RUN_ID: Final = re.compile(r"[1-9][0-9]{18}")
 _LIMIT_DEFAULT: Final = 50
 _EXIT_CODES: Final = {"SUCCEEDED": 0, "TIMED_OUT": 124, "CANCELLED": 130}
 InDoubt = Annotated[
@@ -66,7 +68,7 @@ RUN: Final = RestResource(
 def parse_run_id(run: str, pointer: str = "") -> str:
     """Return the id in an argument. `pointer` names a command with a namesake. Raises `Invalid`."""
     run_id = RUN.parse(run)
-    if not (run_id.isascii() and run_id.isdigit()):
+    if not _RUN_ID.fullmatch(run_id):
         raise Invalid(
             f'"{run}" is not the id of a run: ids have 19 digits',
             field="run",
@@ -161,7 +163,7 @@ def status(run: str, /, *, server: JobServer = JobServer(), output: Output = "ta
     if output != "table":
         RUN.print_item(details, output)
         return
-    for name, value in details.items():
+    for name, value in (details | {"machines": describe_machines(details)}).items():
         if value not in ("", None, {}, []) and name not in _NOT_IN_STATUS:
             print_line(f"{name.replace('_', ' ') + ':':<15} {format_value(value)}")
     for file in details.get("files", ()):
@@ -215,7 +217,7 @@ def cancel(
 def select_runs(runs: Sequence[str], server: JobServer, *, in_doubt: bool) -> Sequence[str]:
     """Return the given run ids or, with `in_doubt`, runs whose outcome a rollback lost."""
     if not in_doubt:
-        return RUN.parse_all(runs)
+        return [parse_run_id(run) for run in RUN.parse_all(runs)]
     if runs:
         raise Invalid("give either runs or --in-doubt", field="in_doubt")
     query = {"state": "IN_DOUBT", **server.list_query()}

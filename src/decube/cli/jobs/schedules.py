@@ -8,13 +8,14 @@ from cyclopts import App, Parameter
 
 from decube.cli.arguments import parse_ttl_seconds
 from decube.cli.jobs.arguments import parse_arguments
+from decube.cli.jobs.choices import Machines
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.namespaces import (
     AllNamespaces,
     JobServer,
     NamespacedResource,
 )
-from decube.cli.jobs.output import JOB
+from decube.cli.jobs.output import JOB, describe_machines
 from decube.cli.jobs.runs import RUN
 from decube.cli.options import Output
 from decube.cli.resources import Object, read_all_pages
@@ -26,6 +27,7 @@ from decube.client.routes import SCHEDULES
 from decube.kit.durations import Duration
 from decube.kit.errors import Denied, Invalid, NotFound
 from decube.model.catch_up import CATCH_UP_S_MAX, CATCH_UP_S_MIN
+from decube.model.names import validate_name
 from decube.model.qualified_names import beside
 
 app = App(name="schedule", help="Run jobs at certain times.", version_flags=[])
@@ -59,6 +61,7 @@ def _schedule_table_row(schedule: Object) -> tuple[str, ...]:
 SCHEDULE: Final = NamespacedResource(
     name="schedule",
     route=SCHEDULES,
+    check_identity=validate_name,
     identity="name",
     form="nightly",
     columns=Columns(("NAME", "JOB", "WHEN", "NEXT", "LAST RUN"), required=2),
@@ -90,6 +93,7 @@ def create(
     catch_up: Annotated[
         str, Parameter(help="How late the latest missed run may start after an outage.")
     ] = "1h",
+    machines: Machines = Machines(),
     server: JobServer = JobServer(),
     output: Output = "table",
 ) -> None:
@@ -107,6 +111,7 @@ def create(
         "name": name,
         "job": job,
         "arguments": parse_arguments(arguments),
+        **machines.body(),
         "cron": cron,
         "at": at,
         "time_zone": time_zone,
@@ -172,6 +177,7 @@ def describe(
             if (problem := _missing_job_warning(client, details["job"]))
             else []
         ),
+        *([("machines", describe_machines(details))] if "machines" in details else []),
         ("when", _format_cron_or_time(details)),
         ("overlap", details["overlap"]),
         ("catch-up", Duration.of_seconds(details["catch_up_seconds"]).short),

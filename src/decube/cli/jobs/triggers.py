@@ -9,12 +9,14 @@ from cyclopts import App, Parameter
 
 from decube.cli.arguments import parse_ttl_seconds
 from decube.cli.jobs.arguments import parse_arguments
+from decube.cli.jobs.choices import Machines
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.namespaces import (
     AllNamespaces,
     JobServer,
     NamespacedResource,
 )
+from decube.cli.jobs.output import describe_machines
 from decube.cli.options import Output
 from decube.cli.resources import Object, read_all_pages
 from decube.cli.terminal.errors import report
@@ -24,6 +26,7 @@ from decube.cli.terminal.table import Columns, print_table
 from decube.client.rest import RestClient
 from decube.client.routes import TRIGGERS
 from decube.kit.errors import Invalid
+from decube.model.names import validate_name
 
 app = App(name="triggers", help="Run jobs when a signed webhook arrives.", version_flags=[])
 
@@ -72,6 +75,7 @@ def _trigger_table_row(trigger: Object) -> tuple[str, ...]:
 TRIGGER: Final = NamespacedResource(
     name="trigger",
     route=TRIGGERS,
+    check_identity=validate_name,
     identity="name",
     form="on-push",
     columns=Columns(("NAME", "JOB", "SCHEME", "STATE", "LAST DELIVERY", "LAST RUN"), required=2),
@@ -92,6 +96,7 @@ def create(
     ] = "standard",
     from_payload: FromPayload = (),
     conditions: Conditions = (),
+    machines: Machines = Machines(),
     secret_file: SecretFile = None,
     server: JobServer = JobServer(),
     output: Output = "table",
@@ -115,6 +120,7 @@ def create(
         "arguments": parse_arguments(arguments),
         "from_payload": parse_arguments(from_payload),
         "conditions": _parse_conditions(conditions),
+        **machines.body(),
         "secret": _read_secret(secret_file),
     }
     created = client.call("POST", TRIGGER.route_for(name), body=body)
@@ -158,6 +164,7 @@ def describe(trigger: str, /, *, server: JobServer = JobServer(), output: Output
         ("name", details["name"]),
         ("state", _describe_state(details)),
         ("job", f"{details['job']} {arguments}".strip()),
+        ("machines", describe_machines(details)),
         ("url", _url_of(client, details)),
         ("scheme", details["scheme"]),
         *(("from payload", f"{name}={path}") for name, path in details["from_payload"].items()),
@@ -182,19 +189,27 @@ def update(
     *arguments: str,
     from_payload: FromPayload = (),
     conditions: Conditions = (),
+    machines: Machines = Machines(),
+    all_machines: Annotated[
+        bool, Parameter(negative=(), help="Remove its choice of machines.")
+    ] = False,
     server: JobServer = JobServer(),
     output: Output = "table",
 ) -> None:
     """Replace a trigger's job, all arguments and all conditions.
 
-    Its URL and secret stay. Its runs then belong to you.
+    Its URL and secret stay, and so do its machines unless you choose others. Its
+    runs then belong to you.
 
     For example:
 
         decube jobs triggers update on-push deploy --if ref=refs/heads/main
     """
     trigger, job = TRIGGER.parse_with_job(trigger, job, server.namespace)
+    if all_machines and machines.body():
+        raise Invalid("give either --all-machines or a choice of machines", field="machines")
     body = {
+        **({"machines": {}} if all_machines else machines.body()),
         "job": job,
         "arguments": parse_arguments(arguments),
         "from_payload": parse_arguments(from_payload),

@@ -6,6 +6,7 @@ from decube.cli.resources import Object, RestResource
 from decube.cli.terminal.output import format_pairs
 from decube.cli.terminal.table import Columns
 from decube.client.routes import PODS
+from decube.model.names import validate_name
 
 Pod = Object
 
@@ -35,6 +36,7 @@ def _pod_table_row(pod: Pod) -> list[str]:
 POD: Final = RestResource(
     name="pod",
     route=PODS,
+    check_identity=validate_name,
     identity="name",
     form="NAME",
     columns=Columns(_COLUMNS, required=2, free_text="LABELS"),

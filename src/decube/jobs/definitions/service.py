@@ -10,6 +10,7 @@ import msgspec
 from decube.access.guard import OpenGuard
 from decube.access.run_tokens import RunTokenHooks
 from decube.jobs.admission import AdmittedObjects, NamespaceAdmission
+from decube.jobs.definitions.choice_rules import validate_choice_rules, with_publisher
 from decube.jobs.definitions.listing import list_query
 from decube.jobs.definitions.secrets import JOB_SECRETS
 from decube.jobs.definitions.step_jobs import read_step_jobs
@@ -62,10 +63,15 @@ _CLOCK: Final = SystemClock()
 _IDS: Final = RandomIds()
 
 
+def _allow(*_request: object) -> None:
+    """Accept every request."""
+
+
 class DefinitionService:
     """CRUD operations on job definitions.
 
     A job with a ServiceAccount can be written only with an `author` whom `accounts` authorizes.
+    `authorize_choices` raises unless the author may read what its computed choices show.
     """
 
     def __init__(
@@ -83,12 +89,13 @@ class DefinitionService:
         self._objects.admission = self._admission = admission
         self._secrets = Objects(store, JOB_SECRETS, unreadable, clock=clock, ids=ids)
         self.accounts = AccountPolicy(OpenGuard(), RunTokenHooks())
+        self.authorize_choices: Callable[[User | None, str, JobSpec], None] = _allow
 
     async def create(
         self, name: str, spec: JobSpec, labels: dict[str, str], *, author: User | None = None
     ) -> Job:
         """Publish a job. Raises `Invalid` and `AlreadyExists`."""
-        job = Job(ObjectMeta(name=Name(name), labels=labels), spec)
+        job = _with_definition(Job(ObjectMeta(name=Name(name))), spec, labels, author)
         await self._validate(job, author)
         # A job never gets the secrets of a deleted one with the same name.
         leftovers = Delete(KeyRange(self._secrets.key(_NO_NAMESPACE, name)))
@@ -150,7 +157,7 @@ class DefinitionService:
 
         def change(job: Job) -> Job:
             self.accounts.authorize_replacement(author, name, job.spec)
-            return _with_definition(job, spec, labels)
+            return _with_definition(job, spec, labels, author)
 
         return await self._objects.update(_NO_NAMESPACE, name, change, expected=expected)
 
@@ -183,7 +190,7 @@ class DefinitionService:
         if expected is not None and expected != job.metadata.resource_version:
             raise Conflict(f"job {name} is not at resource version {resource_version}")
         self.accounts.authorize_replacement(author, name, job.spec)
-        return _with_definition(job, spec, labels)
+        return _with_definition(job, spec, labels, author)
 
     async def delete(self, name: str, *, resource_version: str = "") -> bool:
         """Delete a job with its secrets. Return whether it existed.
@@ -214,6 +221,8 @@ class DefinitionService:
             if author is None or self.authorize_sources is None:
                 raise Denied(f"job {name} has secrets from elsewhere: only a user can change it")
             self.authorize_sources(job, author)
+        validate_choice_rules(name, spec)
+        self.authorize_choices(author, name, spec)
         jobs = await read_step_jobs(name, spec, self.get) if spec.steps else {}
         self.accounts.authorize_change(author, name, spec, jobs)
 
@@ -225,6 +234,7 @@ class DefinitionService:
         return secrets.metadata.resource_version
 
 
-def _with_definition(job: Job, spec: JobSpec, labels: dict[str, str]) -> Job:
-    metadata = msgspec.structs.replace(job.metadata, labels=labels)
+def _with_definition(job: Job, spec: JobSpec, labels: dict[str, str], author: User | None) -> Job:
+    annotations = with_publisher(job.metadata.annotations, spec, author)
+    metadata = msgspec.structs.replace(job.metadata, labels=labels, annotations=annotations)
     return msgspec.structs.replace(job, metadata=metadata, spec=spec)

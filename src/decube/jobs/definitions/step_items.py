@@ -23,7 +23,7 @@ ITEMS_MAX: Final = 500
 _ANY_TEXT: Final = Parameter("item")
 
 
-def parse_items(subject: str, text: str, separator: str) -> list[str]:
+def parse_items(subject: str, text: str, separator: str, field: str = "for_each") -> list[str]:
     """Return the items in a text, which errors call `subject`. Raises `Invalid`."""
     text = text.removeprefix("\N{BYTE ORDER MARK}")
     if separator:
@@ -39,7 +39,7 @@ def parse_items(subject: str, text: str, separator: str) -> list[str]:
     except (msgspec.DecodeError, RecursionError) as error:
         raise Invalid(
             f"{subject} begins with [ but is not a JSON array ({error}): correct it, or give "
-            "for_each a separator"
+            f"{field} a separator"
         ) from error
 
 

@@ -34,13 +34,13 @@ from decube.jobs.definitions.validation import (
     parameters_weight,
     validate_definition,
     validate_job,
-    validate_job_name,
     validate_parameter_name,
     validate_variable_name,
 )
 from decube.jobs.file_names import file_name_error
 from decube.jobs.types import EnvVars, Job, JobSpec, Parameter
 from decube.kit.errors import Invalid
+from decube.model.job_names import validate_job_name
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name, quoted
 

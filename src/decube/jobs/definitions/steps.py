@@ -154,6 +154,8 @@ def needs_newer_release(*specs: JobSpec) -> bool:
     """Return whether one of some jobs has a field that servers of 0.1 would silently ignore."""
     return any(
         spec.workflow_timeout_seconds
+        or spec.choose_machines
+        or any(parameter.choices_from for parameter in spec.env_vars.args)
         or names_account(spec)
         or spec.env_vars.secret_options
         or any(step.for_each or (step.approval and step.approval.parameters) for step in spec.steps)

@@ -24,7 +24,7 @@ from decube.jobs.definitions.webhook_urls import parse_webhook_url
 from decube.jobs.namespaces import validate_qualified
 from decube.jobs.types import PRIORITY_MAX, Job, JobSpec, Notification, Parameter
 from decube.kit.errors import Invalid
-from decube.model.labels import label_value_error as label_value_fault
+from decube.model.job_names import validate_job_name
 from decube.model.labels import validate_labels
 from decube.model.names import Name, quoted
 
@@ -243,19 +243,6 @@ def _reject_duplicate_names(names: Iterable[str]) -> None:
         if name in seen:
             raise Invalid(f"env_vars has {name} twice", field="env_vars")
         seen.add(name)
-
-
-def validate_job_name(name: str) -> Name:
-    """Return `name` if it is a valid job name, or raise `Invalid`."""
-    if not name:
-        raise Invalid("name is empty", field="name")
-    if label_value_fault(name):
-        raise Invalid(
-            f"name {quoted(name)} is not a name of a job: use up to 63 letters, digits, '-', '_'"
-            " and '.', starting and ending with a letter or digit",
-            field="name",
-        )
-    return Name(name)
 
 
 def validate_qualified_job_name(name: str) -> Name:

@@ -23,7 +23,7 @@ from decube.jobs.runs.states import awaits_decision, cancel, is_finished, supers
 from decube.jobs.runs.storage import RunUpdate, idempotency_key
 from decube.jobs.runs.transactions import BATCH_MAX, RunWrite, in_batches, operations_of
 from decube.jobs.runs.types import Run, RunRequest, RunSpec
-from decube.jobs.types import PRIORITY_MAX, InputFile, Job, Task
+from decube.jobs.types import NO_CHOICE, PRIORITY_MAX, InputFile, Job, Task
 from decube.kit.errors import Conflict, Corrupt, Invalid, NotFound, require
 from decube.kit.tasks import cooperative_batches
 from decube.model.metadata import ObjectMeta, ResourceVersion
@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from decube.store.types import Compare, KeyValue, Operation
 
     RequireAccounts = Callable[[str, JobSpec, Mapping[str, StepJob]], Awaitable[None]]
+    AdmitChoices = Callable[[Job, RunSpec], Awaitable[RunSpec]]
     InputsOf = Callable[
         [Job, Mapping[str, str], User, Sequence[InputFile]], Awaitable[tuple[InputFile, ...]]
     ]
@@ -62,6 +63,10 @@ async def _no_inputs(*_request: object) -> tuple[InputFile, ...]:
     return ()
 
 
+async def _without_choices(_job: Job, spec: RunSpec) -> RunSpec:
+    return spec
+
+
 async def _allow(*_request: object) -> None:
     """Accept every request."""
 
@@ -71,7 +76,8 @@ class RunService:
 
     `inputs_of` looks up the uploads that the arguments of a job name. `authorize_read` raises
     `Denied` unless a user may read a resource of a run. `require_accounts` raises unless the
-    ServiceAccounts of a job and its steps can be used.
+    ServiceAccounts of a job and its steps can be used. `admit_choices` checks computed choices,
+    and gives a run its machines.
     """
 
     def __init__(
@@ -86,6 +92,7 @@ class RunService:
         self.inputs_of: InputsOf = _no_inputs
         self.authorize_read: Callable[[User, str, str], Awaitable[None]] = _allow
         self.require_accounts: RequireAccounts = _allow
+        self.admit_choices: AdmitChoices = _without_choices
 
     async def queue(
         self,
@@ -187,6 +194,7 @@ class RunService:
         request = RunRequest(
             job=spec.job,
             arguments=self._decrypted_arguments(run),
+            machines=NO_CHOICE if spec.machines == NO_CHOICE else spec.chosen_machines,
             priority=spec.priority,
             callback_url=spec.callback_url,
             retry_of=run_id,
@@ -258,6 +266,7 @@ class RunService:
             trigger=request.trigger,
             retry_of=request.retry_of,
             inputs=inputs,
+            machines=request.machines,
             features=required_features(job.spec, inputs, job.spec.env_vars.secrets),
             log_groups=job.spec.log_groups,
         )
@@ -274,7 +283,17 @@ class RunService:
             creation_timestamp=rfc3339(self._clock.now()),
             labels=job.metadata.labels,
         )
-        return Run(metadata, spec)
+        return await self._with_choices(job, Run(metadata, spec))
+
+    async def _with_choices(self, job: Job, run: Run) -> Run:
+        """Admit a run's choices. A repeated request gets its first run even if they are gone."""
+        try:
+            return Run(run.metadata, await self.admit_choices(job, run.spec))
+        except Invalid:
+            if run.spec.idempotency_key:
+                for key in (await self._store.range(_read_idempotency_key(run))).kvs:
+                    return await self._run_for_idempotency_key(run, key)
+            raise
 
     async def _store_runs(
         self, drafts: Sequence[Run], companions: Companions = NO_COMPANIONS
@@ -358,6 +377,10 @@ class RunService:
         if self._decrypted_arguments(existing) != self._decrypted_arguments(run):
             raise Conflict(
                 f"run {existing.metadata.name} has the same idempotency key and other arguments"
+            )
+        if existing.spec.machines != run.spec.machines:
+            raise Conflict(
+                f"run {existing.metadata.name} has the same idempotency key and other machines"
             )
         return existing
 

@@ -7,8 +7,10 @@ from typing import Final, Literal
 import msgspec
 
 from decube.jobs.types import (
+    NO_CHOICE,
     PRIORITY_DEFAULT,
     InputFile,
+    MachineChoice,
     Notification,
     ParameterType,
     SecretName,
@@ -149,6 +151,8 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     In the store, `revision` takes the place of a long command and of the steps; see `revisions`.
 
     Only an executor with all `features` gets the run, and only `executor` if that is set.
+    `machines` is what the requester chose. For a workflow, `machine_labels` has the machines that
+    matched then, with the labels that its steps require.
 
     A run that `is_workflow` is never dispatched: `workflows/` executes its `steps`, with the
     definitions in `step_jobs`, and passes on the arguments named in `secret_parameters`. The run of
@@ -180,6 +184,8 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     inputs: tuple[InputFile, ...] = ()
     features: tuple[str, ...] = ()
     executor: str = ""
+    machines: MachineChoice = NO_CHOICE
+    machine_labels: dict[str, dict[str, str]] = {}
     is_workflow: bool = False
     steps: tuple[Step, ...] = ()
     step_jobs: dict[str, StepJob] = {}
@@ -197,6 +203,12 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     revision: str = ""
     log_groups: tuple[str, ...] = ()
     namespace_uid: str = ""
+
+    @property
+    def chosen_machines(self) -> MachineChoice:
+        """The choice of machines, with the names of those that a workflow has recorded."""
+        names = tuple(self.machine_labels) or self.machines.names
+        return MachineChoice(self.machines.selector, names)
 
 
 class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -266,6 +278,7 @@ class RunRequest(msgspec.Struct, frozen=True, kw_only=True):
 
     job: str
     arguments: dict[str, str] = {}
+    machines: MachineChoice = NO_CHOICE
     priority: int | None = None
     idempotency_key: str = ""
     callback_url: str = ""

@@ -301,6 +301,7 @@ class ScheduleLauncher:
             id=self._runs.new_id(),
             job=spec.job,
             arguments=spec.arguments,
+            machines=spec.machines,
             schedule=schedule.metadata.name,
             scheduled_at=scheduled_at,
             is_alone=spec.overlap in ("queue", "replace"),

@@ -15,7 +15,7 @@ from decube.jobs.runs.states import awaits_decision, fail_pending, is_finished
 from decube.jobs.runs.storage import RUNS
 from decube.jobs.runs.types import Run, RunRequest, RunSpec
 from decube.jobs.schedules.types import StoredArguments
-from decube.jobs.types import Job, Notification
+from decube.jobs.types import NO_CHOICE, Job, MachineChoice, Notification
 from decube.kit.errors import Corrupt, Denied, Invalid, NotFound
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name, Namespace
@@ -46,6 +46,7 @@ class ScheduledRun(msgspec.Struct, frozen=True, kw_only=True):
     arguments: StoredArguments
     schedule: str
     scheduled_at: str
+    machines: MachineChoice = NO_CHOICE
     is_alone: bool = False
     notify: tuple[Notification, ...] = ()
     authors: tuple[str, ...] = ()
@@ -149,6 +150,7 @@ class QueueSubmitter:
         request = RunRequest(
             job=run.job,
             arguments={**run.arguments.plain, **secret},
+            machines=run.machines,
             schedule=run.schedule,
             scheduled_at=run.scheduled_at,
             is_alone=run.is_alone,
@@ -214,6 +216,7 @@ class QueueSubmitter:
             job=run.job,
             arguments=run.arguments.plain,
             secret_arguments=run.arguments.secret,
+            machines=run.machines,
             earlier_users=run.authors,
             user=user.name,
             priority=job.spec.priority,

@@ -10,6 +10,7 @@ import structlog
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
+from decube.jobs.definitions.choice_rules import AdmitChoices, admit_any
 from decube.jobs.definitions.listing import list_query
 from decube.jobs.namespaces import GLOBAL, beside
 from decube.jobs.schedules.recurrence import cron_step_warnings, parse_date, parse_zone
@@ -21,6 +22,7 @@ from decube.jobs.schedules.types import (
     StoredArguments,
     next_times,
 )
+from decube.jobs.types import MachineChoice
 from decube.kit.errors import DecubeError, Invalid
 from decube.kit.tasks import cooperative_batches
 from decube.model.metadata import ObjectMeta, ResourceVersion
@@ -54,6 +56,7 @@ class ScheduleChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     time_zone: str | UnsetType = UNSET
     at: str | UnsetType = UNSET
     arguments: dict[str, str] | UnsetType = UNSET
+    machines: MachineChoice | UnsetType = UNSET
     overlap: Overlap | UnsetType = UNSET
     catch_up_seconds: int | UnsetType = UNSET
     paused: bool | UnsetType = UNSET
@@ -86,6 +89,7 @@ class ScheduleService:
         self._runs = runs
         self._launcher = launcher
         self._clock = clock
+        self.admit_choices: AdmitChoices = admit_any
 
     async def create(
         self,
@@ -211,6 +215,8 @@ class ScheduleService:
         if spec.job != schedule.spec.job:
             await self._runs.authorize(spec.job, user)
         admitted = await self._runs.admit(user, spec.job, given or {}, kept)
+        if (change.job, given, change.machines) != (UNSET, UNSET, UNSET):
+            await self.admit_choices(spec.job, admitted.plain, spec.machines)
 
         def apply(current: Schedule) -> Schedule:
             changed = replace(

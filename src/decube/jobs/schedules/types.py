@@ -12,7 +12,7 @@ import msgspec
 from decube.access.users import User
 from decube.jobs.namespaces import namespace_of_object, validate_qualified
 from decube.jobs.schedules.recurrence import parse_cron, parse_zone
-from decube.jobs.types import Notification
+from decube.jobs.types import NO_CHOICE, MachineChoice, Notification
 from decube.kit.errors import Invalid
 from decube.model.catch_up import CATCH_UP_S_MAX, CATCH_UP_S_MIN
 from decube.model.metadata import Resource
@@ -55,6 +55,7 @@ class ScheduleSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     arguments: StoredArguments = StoredArguments()
     overlap: Overlap = "skip"
     catch_up_seconds: int = CATCH_UP_S_DEFAULT
+    machines: MachineChoice = NO_CHOICE
     paused: bool = False
     user: str = ""
     groups: tuple[str, ...] = ()
@@ -129,6 +130,7 @@ SCHEDULES: Final = Kind(
     check_name=partial(validate_qualified, validate_name),
     fields={"namespace": namespace_of_object},
     namespace_of=namespace_of_object,
+    needs_newer_release=lambda schedule: schedule.spec.machines != NO_CHOICE,
 )
 
 

@@ -155,6 +155,7 @@ class DeliveryReceiver:
         request = RunRequest(
             job=trigger.spec.job,
             arguments=arguments,
+            machines=trigger.spec.machines,
             trigger=trigger.metadata.name,
             earlier_users=trigger.spec.earlier_users,
         )

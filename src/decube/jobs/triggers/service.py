@@ -17,6 +17,7 @@ import msgspec
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
+from decube.jobs.definitions.choice_rules import AdmitChoices, admit_any
 from decube.jobs.definitions.listing import list_query
 from decube.jobs.namespaces import GLOBAL, beside
 from decube.jobs.triggers.types import (
@@ -27,6 +28,7 @@ from decube.jobs.triggers.types import (
     TriggerSpec,
     revocation_key,
 )
+from decube.jobs.types import MachineChoice
 from decube.jobs.webhook_signatures import SECRET_PREFIX, decode_secret
 from decube.kit.errors import Conflict, Corrupt, DecubeError, Denied, Invalid, NotFound
 from decube.model.metadata import ObjectMeta
@@ -64,6 +66,7 @@ class TriggerChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
     job: str | UnsetType = UNSET
     arguments: dict[str, str] | UnsetType = UNSET
+    machines: MachineChoice | UnsetType = UNSET
     from_payload: dict[str, str] | UnsetType = UNSET
     conditions: tuple[PayloadCondition, ...] | UnsetType = UNSET
 
@@ -124,6 +127,7 @@ class TriggerService:
         self._catalog = catalog
         self.authorize = authorize
         self._clock = clock
+        self.admit_choices: AdmitChoices = admit_any
         self._ids = ids
 
     async def create(self, creation: TriggerCreation, user: User) -> TriggerWithSecret:
@@ -132,6 +136,7 @@ class TriggerService:
         spec = creation.applied_to(TriggerSpec(scheme=creation.scheme), user)
         spec = replace(spec, job=beside(metadata.name, spec.job))
         await self._admit(Trigger(metadata, spec))
+        await self.admit_choices(spec.job, spec.arguments, spec.machines)
         secret = creation.secret or self._generate_secret()
         spec = await self._with_secrets(spec, {_CURRENT: secret})
         created = await self._objects.create(Trigger(metadata, spec))
@@ -157,6 +162,7 @@ class TriggerService:
         if new.spec.job != old.spec.job:
             await self._catalog.authorize(old.spec.job, user)
         await self._admit(new)
+        await self.admit_choices(new.spec.job, spec.arguments, spec.machines)
         return await self._replace_spec(old, new.spec)
 
     async def rotate(self, name: str, rotation: SecretRotation, user: User) -> TriggerWithSecret:

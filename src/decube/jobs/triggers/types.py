@@ -10,6 +10,7 @@ import msgspec
 from decube.access.users import User
 from decube.jobs.namespaces import namespace_of_object, validate_qualified
 from decube.jobs.triggers.payloads import parse_path
+from decube.jobs.types import NO_CHOICE, MachineChoice
 from decube.kit.errors import Invalid
 from decube.model.metadata import Resource
 from decube.model.names import validate_name
@@ -56,6 +57,7 @@ class TriggerSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     arguments: dict[str, str] = {}
     from_payload: dict[str, str] = {}
     conditions: tuple[PayloadCondition, ...] = ()
+    machines: MachineChoice = NO_CHOICE
     paused: bool = False
     user: str = ""
     groups: tuple[str, ...] = ()
@@ -136,6 +138,7 @@ TRIGGERS: Final = Kind(
     check_name=partial(validate_qualified, validate_name),
     fields={"namespace": namespace_of_object},
     namespace_of=namespace_of_object,
+    needs_newer_release=lambda trigger: trigger.spec.machines != NO_CHOICE,
 )
 
 

@@ -155,8 +155,11 @@ def _as_run_of_job(spec: RunSpec, name: str, parent: Run) -> RunSpec:
     )
     if not named.spec.steps:
         return spec
+    spec = as_workflow(spec, named.spec, jobs_named_by(named.spec.steps, workflow.step_jobs))
     return replace(
-        as_workflow(spec, named.spec, jobs_named_by(named.spec.steps, workflow.step_jobs)),
+        spec,
+        machine_labels=workflow.machine_labels,
+        needs_newer_release=spec.needs_newer_release or bool(workflow.machine_labels),
         secret_parameters=secret,
         held_limits=held,
         earlier_users=workflow.earlier_users,

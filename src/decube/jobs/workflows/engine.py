@@ -31,7 +31,7 @@ from decube.reconcile.informer import list_and_watch
 from decube.reconcile.loop import ReconcileLoop
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Awaitable, Callable, Iterable, Sequence
     from datetime import datetime
 
     from decube.jobs.runs.dispatch.dispatcher import Dispatcher
@@ -41,6 +41,8 @@ if TYPE_CHECKING:
     from decube.model.names import Name
     from decube.objects.cache_storage import Entry
     from decube.reconcile.informer import EntryChange
+
+    AdmitSteps = Callable[[Run, Sequence[Run], datetime], Awaitable[Sequence[Run]]]
 
 _WORKERS: Final = 8
 _RETRIES: Final = BackoffPolicy(initial_s=0.1, max_s=5.0)
@@ -52,8 +54,15 @@ _RESYNC_INTERVAL_S: Final = 60.0
 """Covers what the cache does not report: children that ended while it was listed again."""
 
 
+async def _admit_all(_parent: Run, children: Sequence[Run], _now: datetime) -> Sequence[Run]:
+    return children
+
+
 class WorkflowEngine:
-    """Starts the steps of workflows and records their results, while this server is the leader."""
+    """Starts the steps of workflows and records their results, while this server is the leader.
+
+    `admit_steps` makes the checks that need I/O, and returns the runs that fail them as failed.
+    """
 
     def __init__(
         self,
@@ -71,6 +80,7 @@ class WorkflowEngine:
         self._clock = clock
         self._is_leader = is_leader
         self._new_id = new_id
+        self.admit_steps: AdmitSteps = _admit_all
         self._loop: ReconcileLoop[str] = ReconcileLoop(
             "workflows", self._reconcile, workers=_WORKERS, retries=_RETRIES, clock=clock
         )
@@ -239,7 +249,8 @@ class WorkflowEngine:
                 raise Conflict(f"run {run_id} has changed")
             return planned.run
 
-        update = RunUpdate(run_id, apply, planned.children)
+        children = await self.admit_steps(run, planned.children, self._clock.now())
+        update = RunUpdate(run_id, apply, tuple(children))
         return await self._storage.update(update, cached_row(self._runs, run_id))
 
     async def _stop_children(self, planned: Plan, now: datetime) -> None:

@@ -88,6 +88,10 @@ class MachineSelector:
                     yield step
 
     def _matching_machines(self, step: Step) -> set[str]:
+        spec = self._run.spec
+        if spec.machine_labels:  # A chosen machine stays one while it is disconnected.
+            labels = task_of_step(step, spec.task, spec.step_jobs).requires.items()
+            return {name for name, had in spec.machine_labels.items() if labels <= had.items()}
         required, executors = self._required_labels(step), self._executors
         return {name for name, offered in executors.items() if is_match(required, offered)}
 

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 _APPROVED_FIELDS: Final = (
     *("steps", "step_jobs", "task", "arguments", "inputs"),
-    *("secret_names", "secret_options"),
+    *("secret_names", "secret_options", "machine_labels"),
 )
 
 

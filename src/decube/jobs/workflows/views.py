@@ -60,6 +60,7 @@ class ApprovalView(msgspec.Struct, frozen=True, kw_only=True):
     The approver decides on the run's `arguments` and the `outputs` of the earlier steps, of which
     long ones are shortened. `message` has the values that it names. The approver gives `values` for
     the `parameters`. If an approval that was requested again has values, they cannot change.
+    `machines` are those that the requester chose, if any.
     """
 
     groups: tuple[str, ...]
@@ -74,6 +75,7 @@ class ApprovalView(msgspec.Struct, frozen=True, kw_only=True):
     has_all_outputs: bool
     parameters: list[AskedParameter]
     values: dict[str, str]
+    machines: list[str]
 
 
 class StepView(msgspec.Struct, frozen=True, kw_only=True):
@@ -155,6 +157,7 @@ def _approval_view(run: Run, approval: Approval, status: StepStatus) -> Approval
         comment=status.comment,
         valid_until=status.valid_until,
         arguments=run.spec.arguments,
+        machines=list(run.spec.machine_labels),
         outputs=subject.outputs,
         has_all_outputs=subject.has_all_outputs,
         parameters=[

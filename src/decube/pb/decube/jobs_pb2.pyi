@@ -67,6 +67,31 @@ class Attempt(_message.Message):
 Global___Attempt: _TypeAlias = Attempt  # noqa: Y015
 
 @_typing.final
+class MachineChoice(_message.Message):
+    """The executors that match a label selector, and have one of the names if there are any."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SELECTOR_FIELD_NUMBER: _builtins.int
+    NAMES_FIELD_NUMBER: _builtins.int
+    selector: _builtins.str
+    @_builtins.property
+    def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        selector: _builtins.str = ...,
+        names: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names", "selector", b"selector"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MachineChoice: _TypeAlias = MachineChoice  # noqa: Y015
+
+@_typing.final
 class Run(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -159,6 +184,7 @@ class Run(_message.Message):
     AWAITING_APPROVAL_FIELD_NUMBER: _builtins.int
     DEADLINE_FIELD_NUMBER: _builtins.int
     NAMESPACE_FIELD_NUMBER: _builtins.int
+    MACHINES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     job: _builtins.str
     state: _builtins.str
@@ -208,6 +234,10 @@ class Run(_message.Message):
     def awaiting_approval(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the steps on which somebody can decide now"""
 
+    @_builtins.property
+    def machines(self) -> Global___MachineChoice:
+        """those that were chosen at its start"""
+
     def __init__(
         self,
         *,
@@ -240,10 +270,11 @@ class Run(_message.Message):
         awaiting_approval: _abc.Iterable[_builtins.str] | None = ...,
         deadline: _builtins.str = ...,
         namespace: _builtins.str = ...,
+        machines: Global___MachineChoice | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "exit_code", b"exit_code"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "exit_code", b"exit_code", "machines", b"machines"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "arguments", b"arguments", "attempt", b"attempt", "attempts", b"attempts", "awaiting_approval", b"awaiting_approval", "cancelled_by", b"cancelled_by", "created_at", b"created_at", "deadline", b"deadline", "executor", b"executor", "exit_code", b"exit_code", "files", b"files", "finished_at", b"finished_at", "id", b"id", "is_workflow", b"is_workflow", "job", b"job", "labels", b"labels", "namespace", b"namespace", "outputs", b"outputs", "parent", b"parent", "priority", b"priority", "reason", b"reason", "resource_version", b"resource_version", "retry_of", b"retry_of", "schedule", b"schedule", "scheduled_at", b"scheduled_at", "started_at", b"started_at", "state", b"state", "step", b"step", "trigger", b"trigger", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "arguments", b"arguments", "attempt", b"attempt", "attempts", b"attempts", "awaiting_approval", b"awaiting_approval", "cancelled_by", b"cancelled_by", "created_at", b"created_at", "deadline", b"deadline", "executor", b"executor", "exit_code", b"exit_code", "files", b"files", "finished_at", b"finished_at", "id", b"id", "is_workflow", b"is_workflow", "job", b"job", "labels", b"labels", "machines", b"machines", "namespace", b"namespace", "outputs", b"outputs", "parent", b"parent", "priority", b"priority", "reason", b"reason", "resource_version", b"resource_version", "retry_of", b"retry_of", "schedule", b"schedule", "scheduled_at", b"scheduled_at", "started_at", b"started_at", "state", b"state", "step", b"step", "trigger", b"trigger", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__exit_code: _TypeAlias = _typing.Literal["exit_code"]  # noqa: Y015
     _WhichOneofArgType__exit_code: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code"]  # noqa: Y015
@@ -300,6 +331,7 @@ class CreateRunRequest(_message.Message):
     PRIORITY_FIELD_NUMBER: _builtins.int
     IDEMPOTENCY_KEY_FIELD_NUMBER: _builtins.int
     CALLBACK_URL_FIELD_NUMBER: _builtins.int
+    MACHINES_FIELD_NUMBER: _builtins.int
     job: _builtins.str
     """in a namespace: NAMESPACE/NAME, as all names of jobs, schedules and triggers"""
     priority: _builtins.int
@@ -310,6 +342,10 @@ class CreateRunRequest(_message.Message):
     """gets the result"""
     @_builtins.property
     def arguments(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    @_builtins.property
+    def machines(self) -> Global___MachineChoice:
+        """needs a job with `choose_machines`"""
+
     def __init__(
         self,
         *,
@@ -318,10 +354,11 @@ class CreateRunRequest(_message.Message):
         priority: _builtins.int | None = ...,
         idempotency_key: _builtins.str = ...,
         callback_url: _builtins.str = ...,
+        machines: Global___MachineChoice | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_priority", b"_priority", "priority", b"priority"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_priority", b"_priority", "machines", b"machines", "priority", b"priority"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_priority", b"_priority", "arguments", b"arguments", "callback_url", b"callback_url", "idempotency_key", b"idempotency_key", "job", b"job", "priority", b"priority"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_priority", b"_priority", "arguments", b"arguments", "callback_url", b"callback_url", "idempotency_key", b"idempotency_key", "job", b"job", "machines", b"machines", "priority", b"priority"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__priority: _TypeAlias = _typing.Literal["priority"]  # noqa: Y015
     _WhichOneofArgType__priority: _TypeAlias = _typing.Literal["_priority", b"_priority"]  # noqa: Y015
@@ -656,6 +693,7 @@ class StepApproval(_message.Message):
     HAS_ALL_OUTPUTS_FIELD_NUMBER: _builtins.int
     PARAMETERS_FIELD_NUMBER: _builtins.int
     VALUES_FIELD_NUMBER: _builtins.int
+    MACHINES_FIELD_NUMBER: _builtins.int
     message: _builtins.str
     allow_requester: _builtins.bool
     expires_at: _builtins.str
@@ -680,6 +718,10 @@ class StepApproval(_message.Message):
     def values(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """what the approver gave"""
 
+    @_builtins.property
+    def machines(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """those that the requester chose"""
+
     def __init__(
         self,
         *,
@@ -695,10 +737,11 @@ class StepApproval(_message.Message):
         has_all_outputs: _builtins.bool = ...,
         parameters: _abc.Iterable[Global___AskedParameter] | None = ...,
         values: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        machines: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_requester", b"allow_requester", "arguments", b"arguments", "comment", b"comment", "decided_by", b"decided_by", "expires_at", b"expires_at", "groups", b"groups", "has_all_outputs", b"has_all_outputs", "message", b"message", "outputs", b"outputs", "parameters", b"parameters", "valid_until", b"valid_until", "values", b"values"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_requester", b"allow_requester", "arguments", b"arguments", "comment", b"comment", "decided_by", b"decided_by", "expires_at", b"expires_at", "groups", b"groups", "has_all_outputs", b"has_all_outputs", "machines", b"machines", "message", b"message", "outputs", b"outputs", "parameters", b"parameters", "valid_until", b"valid_until", "values", b"values"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1248,6 +1291,7 @@ class Schedule(_message.Message):
     LAST_MISSED_TIME_FIELD_NUMBER: _builtins.int
     LAST_MISSED_REASON_FIELD_NUMBER: _builtins.int
     NAMESPACE_FIELD_NUMBER: _builtins.int
+    MACHINES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     job: _builtins.str
     cron: _builtins.str
@@ -1284,6 +1328,8 @@ class Schedule(_message.Message):
     def next(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the next times"""
 
+    @_builtins.property
+    def machines(self) -> Global___MachineChoice: ...
     def __init__(
         self,
         *,
@@ -1309,10 +1355,11 @@ class Schedule(_message.Message):
         last_missed_time: _builtins.str = ...,
         last_missed_reason: _builtins.str = ...,
         namespace: _builtins.str = ...,
+        machines: Global___MachineChoice | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["machines", b"machines"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["arguments", b"arguments", "at", b"at", "catch_up_seconds", b"catch_up_seconds", "created_at", b"created_at", "cron", b"cron", "job", b"job", "last_missed_reason", b"last_missed_reason", "last_missed_time", b"last_missed_time", "last_reason", b"last_reason", "last_run", b"last_run", "last_time", b"last_time", "missed_count", b"missed_count", "name", b"name", "namespace", b"namespace", "next", b"next", "overlap", b"overlap", "paused", b"paused", "resource_version", b"resource_version", "skipped_count", b"skipped_count", "time_zone", b"time_zone", "updated_at", b"updated_at", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["arguments", b"arguments", "at", b"at", "catch_up_seconds", b"catch_up_seconds", "created_at", b"created_at", "cron", b"cron", "job", b"job", "last_missed_reason", b"last_missed_reason", "last_missed_time", b"last_missed_time", "last_reason", b"last_reason", "last_run", b"last_run", "last_time", b"last_time", "machines", b"machines", "missed_count", b"missed_count", "name", b"name", "namespace", b"namespace", "next", b"next", "overlap", b"overlap", "paused", b"paused", "resource_version", b"resource_version", "skipped_count", b"skipped_count", "time_zone", b"time_zone", "updated_at", b"updated_at", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1667,6 +1714,7 @@ class Trigger(_message.Message):
     CREATED_AT_FIELD_NUMBER: _builtins.int
     RESOURCE_VERSION_FIELD_NUMBER: _builtins.int
     NAMESPACE_FIELD_NUMBER: _builtins.int
+    MACHINES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     job: _builtins.str
     scheme: _builtins.str
@@ -1697,6 +1745,8 @@ class Trigger(_message.Message):
 
     @_builtins.property
     def conditions(self) -> _containers.RepeatedCompositeFieldContainer[Global___PayloadCondition]: ...
+    @_builtins.property
+    def machines(self) -> Global___MachineChoice: ...
     def __init__(
         self,
         *,
@@ -1719,10 +1769,11 @@ class Trigger(_message.Message):
         created_at: _builtins.str = ...,
         resource_version: _builtins.str = ...,
         namespace: _builtins.str = ...,
+        machines: Global___MachineChoice | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["machines", b"machines"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["arguments", b"arguments", "conditions", b"conditions", "created_at", b"created_at", "from_payload", b"from_payload", "has_secret", b"has_secret", "job", b"job", "last_reason", b"last_reason", "last_result", b"last_result", "last_run", b"last_run", "last_time", b"last_time", "name", b"name", "namespace", b"namespace", "path", b"path", "paused", b"paused", "previous_secret_expires_at", b"previous_secret_expires_at", "resource_version", b"resource_version", "scheme", b"scheme", "secret_created_at", b"secret_created_at", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["arguments", b"arguments", "conditions", b"conditions", "created_at", b"created_at", "from_payload", b"from_payload", "has_secret", b"has_secret", "job", b"job", "last_reason", b"last_reason", "last_result", b"last_result", "last_run", b"last_run", "last_time", b"last_time", "machines", b"machines", "name", b"name", "namespace", b"namespace", "path", b"path", "paused", b"paused", "previous_secret_expires_at", b"previous_secret_expires_at", "resource_version", b"resource_version", "scheme", b"scheme", "secret_created_at", b"secret_created_at", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1822,6 +1873,7 @@ class CreateTriggerRequest(_message.Message):
     FROM_PAYLOAD_FIELD_NUMBER: _builtins.int
     CONDITIONS_FIELD_NUMBER: _builtins.int
     SECRET_FIELD_NUMBER: _builtins.int
+    MACHINES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     job: _builtins.str
     scheme: _builtins.str
@@ -1834,6 +1886,8 @@ class CreateTriggerRequest(_message.Message):
     def from_payload(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
     def conditions(self) -> _containers.RepeatedCompositeFieldContainer[Global___PayloadCondition]: ...
+    @_builtins.property
+    def machines(self) -> Global___MachineChoice: ...
     def __init__(
         self,
         *,
@@ -1844,10 +1898,11 @@ class CreateTriggerRequest(_message.Message):
         from_payload: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         conditions: _abc.Iterable[Global___PayloadCondition] | None = ...,
         secret: _builtins.str = ...,
+        machines: Global___MachineChoice | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["machines", b"machines"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["arguments", b"arguments", "conditions", b"conditions", "from_payload", b"from_payload", "job", b"job", "name", b"name", "scheme", b"scheme", "secret", b"secret"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["arguments", b"arguments", "conditions", b"conditions", "from_payload", b"from_payload", "job", b"job", "machines", b"machines", "name", b"name", "scheme", b"scheme", "secret", b"secret"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1910,8 +1965,8 @@ Global___ListTriggersResponse: _TypeAlias = ListTriggersResponse  # noqa: Y015
 
 @_typing.final
 class UpdateTriggerRequest(_message.Message):
-    """Changes job, arguments, from_payload or conditions: those in `update_mask`; without one, those
-    that are not empty. The trigger's runs then belong to the user of this call.
+    """Changes job, arguments, machines, from_payload or conditions: those in `update_mask`; without
+    one, those that are not empty. The trigger's runs then belong to the user of this call.
     """
 
     DESCRIPTOR: _descriptor.Descriptor

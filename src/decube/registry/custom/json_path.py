@@ -55,10 +55,22 @@ def parse_path(path: str) -> tuple[Step, ...]:
     while position < len(path):
         match = _TOKEN.match(path, position)
         if match is None:
-            return (lambda _: (),)
+            return (_select_nothing,)
         steps.append(_parse_path_segment(match))
         position = match.end()
     return tuple(steps)
+
+
+def is_supported_path(path: str) -> bool:
+    """Return whether a JSONPath has only the syntax that this module evaluates."""
+    try:
+        return parse_path(path) != (_select_nothing,)
+    except ValueError:
+        return False
+
+
+def _select_nothing(_item: JsonValue) -> Iterable[Any]:
+    return ()
 
 
 def evaluate_json_path(item: JsonValue, path: str) -> list[Any]:

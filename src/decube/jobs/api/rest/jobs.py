@@ -18,12 +18,14 @@ from decube.jobs.definitions.validation import VARIABLE_LENGTH_MAX
 from decube.jobs.namespaces import namespace_of, qualify
 from decube.jobs.types import (
     Approval,
+    ChoiceSource,
     EnvVars,
     FanOut,
     ForEach,
     Job,
     JobSpec,
     KubernetesKey,
+    MachineRules,
     Notification,
     Parameter,
     Retries,
@@ -77,8 +79,18 @@ JobName = Annotated[
 DryRun = Annotated[bool, Query("Check the request and return the job, but store nothing.")]
 
 
+class JobChoiceSource(ChoiceSource, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """The objects of the cluster, or the output of a job, that are a parameter's choices."""
+
+
+class JobMachineRules(MachineRules, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """Lets the requester of a run choose its machines."""
+
+
 class JobParameter(Parameter, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """A parameter of a job, passed to it as an environment variable."""
+
+    choices_from: JobChoiceSource | None = None
 
 
 class JobKubernetesKey(KubernetesKey, frozen=True, forbid_unknown_fields=True):
@@ -159,6 +171,7 @@ class JobBody(JobSpec, frozen=True, kw_only=True, forbid_unknown_fields=True):
     retries: JobRetries = JobRetries()
     notify: tuple[JobNotification, ...] = ()
     steps: tuple[JobStep, ...] = ()
+    choose_machines: JobMachineRules | None = None
     resource_version: str = ""
     created_at: str | UnsetType = UNSET
     updated_at: str | UnsetType = UNSET
@@ -187,6 +200,7 @@ class JobView(JobSpec, frozen=True, kw_only=True, omit_defaults=False):
     namespace: str | UnsetType = UNSET
     restrict_logs: bool | UnsetType = UNSET  # type: ignore[assignment]
     service_account: str | UnsetType = UNSET  # type: ignore[assignment]
+    choose_machines: MachineRules | UnsetType = UNSET  # type: ignore[assignment]
     labels: dict[str, str]
     created_at: str
     updated_at: str
@@ -238,6 +252,7 @@ def job_view_of(job: Job) -> JobView:
         # Released servers, to which a client may send this, reject the newer fields.
         **msgspec.structs.asdict(job.spec)
         | {"restrict_logs": job.spec.restrict_logs or UNSET}
+        | {"choose_machines": job.spec.choose_machines or UNSET}
         | {"service_account": job.spec.service_account or UNSET},
         name=metadata.name,
         namespace=namespace_of(metadata.name) or UNSET,

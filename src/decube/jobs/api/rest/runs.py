@@ -12,7 +12,7 @@ from decube.jobs.namespaces import namespace_of, qualify
 from decube.jobs.runs.history import RunQuery
 from decube.jobs.runs.states import awaited_approvals
 from decube.jobs.runs.types import Attempt, Run, RunRequest, State
-from decube.jobs.types import StoredFile
+from decube.jobs.types import NO_CHOICE, MachineChoice, StoredFile
 from decube.jobs.workflows.time_limit import deadline_of_run
 from decube.kit.errors import Invalid
 from decube.model.names import ALL_NAMESPACES, quoted
@@ -58,11 +58,12 @@ class RunCreation(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """The request body that queues a run.
 
     Repeating an `idempotency_key` returns the first run. A null `priority` means the job's. The
-    result is posted to `callback_url`.
+    result is posted to `callback_url`. `machines` needs a job with `choose_machines`.
     """
 
     job: str
     arguments: dict[str, str] = {}
+    machines: MachineChoice = NO_CHOICE
     priority: int | None = None
     idempotency_key: str = ""
     callback_url: str = ""
@@ -72,6 +73,7 @@ class RunCreation(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
         return RunRequest(
             job=qualify(namespace, self.job, "job"),
             arguments=self.arguments,
+            machines=self.machines,
             priority=self.priority,
             idempotency_key=self.idempotency_key,
             callback_url=self.callback_url,
@@ -92,7 +94,7 @@ class RunView(msgspec.Struct, frozen=True, kw_only=True):
     `namespace`, `job`, `schedule` and `trigger` are `NAMESPACE/NAME`.
 
     `awaiting_approval` names the steps on which somebody can decide now. A workflow with a time
-    limit has a `deadline` once it has started.
+    limit has a `deadline` once it has started. `machines` are those that were chosen at its start.
     """
 
     id: str
@@ -124,6 +126,7 @@ class RunView(msgspec.Struct, frozen=True, kw_only=True):
     awaiting_approval: list[str]
     deadline: str
     namespace: str | UnsetType = UNSET
+    machines: MachineChoice | UnsetType = UNSET
 
 
 class RunFound(msgspec.Struct, frozen=True):
@@ -179,7 +182,13 @@ def run_view_of(run: Run) -> RunView:
         awaiting_approval=awaited_approvals(run),
         deadline=deadline_of_run(run) if spec.is_workflow else "",
         namespace=namespace_of(spec.job) or UNSET,
+        machines=choice_view_of(spec.chosen_machines),
     )
+
+
+def choice_view_of(choice: MachineChoice) -> MachineChoice | UnsetType:
+    """Return a choice of machines for a response, which leaves out an empty one."""
+    return UNSET if choice == NO_CHOICE else choice
 
 
 def scoped(query: RunQuery) -> RunQuery:

@@ -9,10 +9,12 @@ import msgspec
 from msgspec import UNSET, UnsetType
 
 from decube.jobs.api.rest.authentication import JobNamespace, ListedNamespace
+from decube.jobs.api.rest.runs import choice_view_of
 from decube.jobs.namespaces import namespace_of, qualify
 from decube.jobs.schedules.recurrence import cron_step_warnings
 from decube.jobs.schedules.service import ScheduleChange, ScheduleService
 from decube.jobs.schedules.types import Overlap, Schedule
+from decube.jobs.types import MachineChoice
 from decube.kit.errors import Invalid
 from decube.serving.rest.access import set_object, user_of
 from decube.serving.rest.asgi import Scope
@@ -83,6 +85,7 @@ class ScheduleView(msgspec.Struct, frozen=True, kw_only=True):
     updated_at: str
     resource_version: str
     namespace: str | UnsetType = UNSET
+    machines: MachineChoice | UnsetType = UNSET
 
 
 class ScheduleFound(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -130,6 +133,7 @@ def schedule_view_of(schedule: Schedule, upcoming: list[str]) -> ScheduleView:
         arguments=spec.arguments.plain,
         overlap=spec.overlap,
         catch_up_seconds=spec.catch_up_seconds,
+        machines=choice_view_of(spec.machines),
         paused=spec.paused,
         user=spec.user,
         next=upcoming,

@@ -10,10 +10,12 @@ from msgspec import UNSET, UnsetType
 
 from decube.access.permissions import Attributes, Permission
 from decube.jobs.api.rest.authentication import JobNamespace, ListedNamespace
+from decube.jobs.api.rest.runs import choice_view_of
 from decube.jobs.namespaces import GLOBAL, namespace_of, qualify, short_name
 from decube.jobs.triggers.receiver import DeliveryResult
 from decube.jobs.triggers.service import SecretRotation, TriggerChange, TriggerCreation
 from decube.jobs.triggers.types import PayloadCondition, Scheme, Trigger
+from decube.jobs.types import MachineChoice
 from decube.serving.rest.access import set_action, set_object, set_user, user_of
 from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.headers import headers_of
@@ -64,6 +66,7 @@ class TriggerView(msgspec.Struct, frozen=True, kw_only=True):
     created_at: str
     resource_version: str
     namespace: str | UnsetType = UNSET
+    machines: MachineChoice | UnsetType = UNSET
 
 
 class TriggerFound(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -101,6 +104,7 @@ def trigger_view_of(trigger: Trigger) -> TriggerView:
         arguments=spec.arguments,
         from_payload=spec.from_payload,
         conditions=spec.conditions,
+        machines=choice_view_of(spec.machines),
         paused=spec.paused,
         user=spec.user,
         has_secret=bool(spec.secrets),

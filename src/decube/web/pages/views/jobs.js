@@ -1,7 +1,7 @@
 // Jobs, their runs, and the machines that run them.
 import { call, Failure } from "../core/api.js";
 import { ADMINISTRATORS, grants } from "../core/grants.js";
-import { html } from "../core/html.js";
+import { html, useState } from "../core/html.js";
 import { inNamespaceOf, namespaceOf, pathOfNamed, shortName } from "../core/job_names.js";
 import { list, scopedList } from "../core/lists.js";
 import { useAllowedForJob } from "../core/permissions.js";
@@ -12,6 +12,7 @@ import { useLoaded, useTask } from "../show/dialog.js";
 import { ageColumn, DataTable, stateColumn } from "../show/table.js";
 import { Age } from "../show/time.js";
 import { Duration, secondsOf } from "./duration.js";
+import { MachinePicker, NO_MACHINES, useComputedChoices } from "./jobs/choices.js";
 import { JobFacts, stateOf } from "./jobs/facts.js";
 import {
   chosenNamespace,
@@ -75,7 +76,7 @@ export function Job({ path }) {
               <${JobFacts} job=${job} />
               ${job.steps.some((step) => step.approval) && html`<${Warnings} key=${job.resource_version} name=${name} />`}
               ${job.steps.length > 0 && html`<${StepGraph} steps=${job.steps} />`}
-              <${RunForm} job=${job} />
+              <${RunForm} key=${job.uid} job=${job} />
               <h2>Runs</h2><${RunTable} job=${name} />`
           : html`<div class="note">${emptyTextOf(jobs, "There is no job with this name.")}</div>`
       }<//>`;
@@ -115,6 +116,8 @@ function RunForm({ job }) {
   const go = useGo();
   const mayRun = useMayRun(job);
   const parameters = job.env_vars.args ?? [];
+  const computedFor = useComputedChoices(job);
+  const [machines, setMachines] = useState(NO_MACHINES);
   /** @param {SubmitEvent} event */
   const submit = (event) => {
     event.preventDefault();
@@ -126,15 +129,17 @@ function RunForm({ job }) {
           value instanceof File ? await upload(value, job.name) : value,
         ]),
       );
+      const choice = job.choose_machines && { ...machines, selector: machines.selector.trim() };
       const { run } = await call(inNamespaceOf("api/v1/runs", job.name), {
         method: "POST",
-        body: { job: job.name, arguments: Object.fromEntries(values) },
+        body: { job: job.name, arguments: Object.fromEntries(values), machines: choice },
       });
       go(to(["runs", run.id]));
     });
   };
   return html`<form class="fields" onSubmit=${submit}>
-    <${Parameters} parameters=${parameters} failure=${task.failure} />
+    <${Parameters} parameters=${parameters} computedFor=${computedFor} failure=${task.failure} />
+    ${job.choose_machines && html`<${MachinePicker} job=${job} choice=${machines} onChange=${setMachines} />`}
     ${mayRun && html`<button class="primary" aria-busy=${task.isRunning}>Run</button>`}
     ${mayRun === false && html`<p class="soft">Your roles do not allow running jobs like this one.</p>`}
     ${task.failure && !isAtField(task.failure, parameters) && html`<${Problem} failure=${task.failure} />`}

@@ -60,6 +60,7 @@ function LoadedRun({ run, steps, source, query }) {
       ["Reason", run.reason],
       ["User", run.user],
       ["Executor", run.executor],
+      ["Machines", run.machines?.names?.join(", ") ?? run.machines?.selector],
       ["Created", html`<${Age} of=${run.created_at} /> ago`],
       ["Duration", run.started_at && html`<${Duration} of=${run} />`],
       ["Time limit", run.deadline && html`<${TimeLimit} run=${run} />`],

@@ -33,9 +33,11 @@ export function Approval({ run, step, task }) {
 }
 
 /** @param {{approval: any}} props */
-function Subject({ approval: { arguments: given, outputs, values, has_all_outputs: isComplete } }) {
+function Subject({ approval }) {
+  const { arguments: given, machines = [], outputs, values, has_all_outputs: isComplete } = approval;
   const rows = [
     ...Object.entries(given).map((pair) => ["parameter", ...pair]),
+    ...(machines.length ? [["choice at the start", "machines", machines.join(", ")]] : []),
     ...outputs.map(({ step, key, name, value }) => [
       `output of ${step}${key && `/${key}`}`,
       name,

@@ -1,6 +1,7 @@
 // The fields for the parameters of a job or an approval, with the server's error at its field.
 import { html, useLayoutEffect, useRef } from "../../core/html.js";
 import { sentence } from "../../show/basics.js";
+import { ComputedField } from "./choices.js";
 
 /** Return whether `Parameters` shows a failure. @param {any} failure @param {any[]} parameters */
 export function isAtField(failure, parameters) {
@@ -16,16 +17,16 @@ export function filledIn(form, parameters) {
   );
 }
 
-/** @param {{parameters: any[], failure: any}} props */
-export function Parameters({ parameters, failure }) {
+/** @param {{parameters: any[], failure: any, computedFor?: (name: string) => any}} props */
+export function Parameters({ parameters, failure, computedFor }) {
   return parameters.map(
-    (parameter) => html`<${Parameter} key=${parameter.name} parameter=${parameter}
+    (parameter) => html`<${Parameter} key=${parameter.name} parameter=${parameter} computed=${computedFor?.(parameter.name)}
       failure=${failure?.field === parameter.name ? failure : null} />`,
   );
 }
 
-/** @param {{parameter: any, failure: any}} props */
-function Parameter({ parameter, failure }) {
+/** @param {{parameter: any, failure: any, computed: any}} props */
+function Parameter({ parameter, failure, computed }) {
   const label = useRef(/** @type {HTMLLabelElement | null} */ (null));
   useLayoutEffect(() => {
     const control = label.current?.control;
@@ -33,7 +34,7 @@ function Parameter({ parameter, failure }) {
     if (failure) control?.focus();
   }, [failure]);
   return html`<label ref=${label}><span>${parameter.name}${parameter.required && " *"}</span>
-    <${Field} parameter=${parameter} />
+    <${parameter.choices_from ? ComputedField : Field} parameter=${parameter} ...${computed} />
     ${failure && html`<small class="bad" role="alert">${sentence(failure.message)}</small>`}
     <small class="soft">${parameter.description}</small></label>`;
 }
