@@ -153,8 +153,7 @@ async def open_application(
     )
     cluster = ClusterObjectsHook()
     jobs = await _create_jobs_parts(node, dependencies, cluster) if settings.jobs.enabled else None
-    parts += jobs or ()
-    orchestrator = None
+    parts, orchestrator = parts + (jobs or ()), None
     if settings.orchestrator.enabled:
         orchestrator = await _create_orchestrator(node, dependencies, real_pods, access_part)
         orchestrator.part.namespace_content = jobs[0].content if jobs else None

@@ -67,6 +67,14 @@ Socket = Annotated[
     Parameter(help="The socket of containerd; by default the one that `decube agent` would use."),
     ALLOW_EMPTY,
 ]
+Isolation = Annotated[
+    Literal["namespace", "none"] | None,
+    Parameter(help="With none, the jobs of a team run as --user, and it serves no other."),
+]
+Network = Annotated[
+    Literal["pod", "host"],
+    Parameter(help="Containers have their own network, or that of this machine."),
+]
 RegistriesFile = Annotated[
     Path | None,
     Parameter(help="Mirrors, credentials and CAs; by default /etc/decube/registries.yaml."),
@@ -94,20 +102,14 @@ def start_executor(
     ] = None,
     containerd: Socket = None,
     registries: RegistriesFile = None,
-    network: Annotated[
-        Literal["pod", "host"],
-        Parameter(help="Containers have their own network, or that of this machine."),
-    ] = "pod",
+    network: Network = "pod",
     count: Annotated[
         int | None, Parameter(help="The number of simulated executors in this process.")
     ] = None,
     user: Annotated[
         str, Parameter(help="The user of the jobs. Root must give one."), ALLOW_EMPTY
     ] = "",
-    isolation: Annotated[
-        Literal["namespace", "none"] | None,
-        Parameter(help="With none, the jobs of a team run as --user, and it serves no other."),
-    ] = None,
+    isolation: Isolation = None,
     data_dir: DataDir = None,
     grace: Annotated[
         Timeout | None,

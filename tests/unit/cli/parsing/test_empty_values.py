@@ -83,8 +83,9 @@ def test_only_the_listed_arguments_accept_an_empty_value() -> None:
     for name, argument in arguments_below(app):
         if argument.hint in (bool, int, float, int | None) or argument.get_choices():
             continue
-        # An unset variable must not select a global job.
-        is_of_jobs = name.startswith("jobs ") and argument.name == "--namespace"
+        # An unset variable must not select a global job, or grant those to an executor.
+        commands = ("jobs ", "access tokens create ", "nodes token create ")
+        is_of_jobs = name.startswith(commands) and argument.name == "--namespace"
         is_excepted = is_of_jobs or name in NOT_IN_ALL_NAMESPACES
         entries = set() if is_excepted else listed & {name, argument.name}
         used |= entries

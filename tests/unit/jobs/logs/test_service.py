@@ -84,3 +84,14 @@ async def test_the_limit_of_cached_indexes_includes_their_keys(
         await logs.writer.flush()
     assert (await logs.storage.extent(LOG)).end == 10
     assert 0 < len(logs.storage._catalog._indexes) <= 3
+
+
+async def test_removing_a_run_keeps_the_other_logs_of_its_block(tmp_path: Path) -> None:
+    logs, other = opened(tmp_path, JobsSettings()), LOG._replace(run=LOG.run + 1)
+    await logs.writer.append(LOG, 0, b"removed")
+    await logs.writer.append(other, 0, b"kept")
+    await logs.writer.flush()
+    await logs.storage.remove_runs({LOG.run})
+    (file,) = files(tmp_path)
+    assert b"removed" not in file.read_bytes()
+    assert await logs.storage.read(other, 0, 100) == b"kept"

@@ -17,6 +17,7 @@ import stat
 import sys
 from typing import TYPE_CHECKING, Final
 
+from decube.jobs.executor.supervisor.sandbox import SANDBOX
 from decube.jobs.executor.supervisor.secret_files import SECRETS
 from decube.kit.boot_clock import timestamp
 
@@ -144,7 +145,8 @@ class DirectoryCleaner:
 def _create_passable_directory(path: Path) -> None:
     with contextlib.suppress(FileExistsError):
         path.mkdir(mode=0o711)
-    path.chmod(0o711)  # whatever the umask is, another user must reach `work`
+    if not path.joinpath(SANDBOX).exists():  # which has closed it to other users
+        path.chmod(0o711)  # whatever the umask is, another user must reach `work`
 
 
 def _entries(directory: Path) -> list[Path]:
