@@ -126,3 +126,17 @@ def test_outputs_are_the_termination_message(
         assert server.client.call("GET", f"/api/v1/runs/{small.id}")["run"]["outputs"] == {"A": "1"}
         assert server.wait(large).reason.endswith("must be below 4096 bytes")
         assert with_files.reason.startswith("no matching executor supports files")
+
+
+@pytest.mark.usefixtures("executor")
+def test_the_pod_of_a_team_has_no_token_of_the_shared_account(
+    server: JobServer, cluster: Kubernetes
+) -> None:
+    script = f"grep CapBnd /proc/self/status; {READY}"
+    run = server.submit("sh", "-c", script, image_name=IMAGE, job="shop/a")
+    wait_until(lambda: run.log.endswith(b"ready\n"), "the job runs")
+    net_raw = 1 << 13
+    assert not int(run.log.split()[-2], 16) & net_raw
+    assert b'"automountServiceAccountToken":false' in cluster.get("/api/v1/pods")
+    server.cancel(run)
+    server.wait(run)

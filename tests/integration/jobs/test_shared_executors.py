@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.jobs.shared_cluster import SharedCluster, shared_cluster
 from tests.support.waiting import wait_until
 
@@ -78,6 +79,18 @@ def test_an_executor_without_isolation_serves_one_namespace(
     with pytest.raises(Denied, match="cannot isolate namespaces"):
         take_jobs(client_of(cluster, "plain", *grants), "plain")
     assert take_jobs(client_of(cluster, "plain", "--namespace", "shop"), "plain") == []
+
+
+def test_an_executor_says_why_it_does_not_isolate(cluster: SharedCluster) -> None:
+    executor = ExecutorProcess(cluster.directory / "unconfined", cluster.node.rest_address)
+    token = cluster.token(executor.name, "--namespace", "shop", "--namespace", "bank")
+    try:
+        executor.start("--isolation", "none", "--token", token)
+        assert executor.wait() != 0
+    finally:
+        executor.close()
+    assert "started with --isolation none" in executor.output.read_text()
+    assert "give it a token for one namespace" in executor.output.read_text()
 
 
 def test_a_narrower_token_loses_the_runs_of_a_namespace(cluster: SharedCluster) -> None:
