@@ -146,11 +146,8 @@ async def open_application(
     access_part = AccessPart(
         store, unreadable, access, settings.store.backend, backend.exposure, mode=mode
     )
-    parts: tuple[Part, ...] = (
-        *_create_core_parts(node, backend, dependencies, real_pods, mode),
-        access_part,
-        LocalAccessPart(access, mode.owner),
-    )
+    core_parts = _create_core_parts(node, backend, dependencies, real_pods, mode)
+    parts: tuple[Part, ...] = (*core_parts, access_part, LocalAccessPart(access, mode.owner))
     cluster = ClusterObjectsHook()
     jobs = await _create_jobs_parts(node, dependencies, cluster) if settings.jobs.enabled else None
     parts, orchestrator = parts + (jobs or ()), None
