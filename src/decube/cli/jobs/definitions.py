@@ -12,7 +12,7 @@ from cyclopts import Parameter
 
 from decube.cli.jobs.choices import describe_machine_rules, parameters_with_choices
 from decube.cli.jobs.client import job_client
-from decube.cli.jobs.job_files import JobFile, JobFromFile, read_jobs
+from decube.cli.jobs.job_files import JobFile, read_jobs
 from decube.cli.jobs.namespaces import (
     AllNamespaces,
     JobServer,
@@ -36,6 +36,7 @@ from decube.kit.errors import (
     NotFound,
     system_reason,
 )
+from decube.model.job_files import JobFromFile
 from decube.model.qualified_names import beside, namespace_of
 
 _STEP_COLUMNS: Final = Columns(("Step", "Needs", "When", "Does"), required=3, free_text="Does")

@@ -15,10 +15,10 @@ from decube.client.routes import KUBERNETES
 from decube.kit.errors import Invalid, NotFound, Unimplemented
 
 if TYPE_CHECKING:
-    from decube.cli.jobs.job_files import JobFromFile
     from decube.cli.orchestrator.manifests import Definitions
     from decube.cli.orchestrator.options import Cluster, WaitingCluster
     from decube.cli.resources import Object
+    from decube.model.job_files import JobFromFile
 
 _SERVER_FIELDS: Final = ("created_at", "updated_at", "resource_version", "uid", "generation")
 

@@ -6,9 +6,10 @@ from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
 from cyclopts import Parameter
 
-from decube.cli.jobs.job_files import JobFromFile, is_job_document, parse_jobs
+from decube.cli.jobs.job_files import report_warning
 from decube.cli.terminal.inputs import InputFile
 from decube.kit.errors import Invalid
+from decube.model.job_files import JobFromFile, is_job_document, parse_jobs
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ApiResource, ResourceMapper
@@ -88,7 +89,9 @@ def read_definitions(files: Sequence[Path], *, recursive: bool) -> Definitions:
             # Jobs have other rules for scalars than kubectl: `default: 1.10` and `y` are strings.
             source.require_whole_values(is_strict=False)
             unresolved = source.documents(SCALARS, repeated=[])
-            found.jobs.extend(parse_jobs(source.name, [unresolved[at] for at in job_indexes]))
+            found.jobs.extend(
+                parse_jobs(source.name, [unresolved[at] for at in job_indexes], report_warning)
+            )
     if not found.objects and not found.jobs:
         raise Invalid(f"{', '.join(map(str, files))}: there are no objects", field="file")
     return found

@@ -4,9 +4,9 @@ Import this module only to read a file: it imports the YAML library.
 """
 
 import re
+from collections.abc import Callable
 from typing import Any, Final
 
-from decube.cli.terminal.errors import report
 from decube.kit.documents.yaml_reader import Scalar
 
 _STRING_FIELDS: Final = frozenset(
@@ -35,6 +35,7 @@ _AMBIGUOUS_NUMBERS: Final = {
 def resolve_scalars(
     value: Any,  # noqa: ANN401 - what YAML holds
     source: str,
+    warn: Callable[[str, str], None],
     string_fields: frozenset[str] = _STRING_FIELDS,
     *,
     is_string: bool = False,
@@ -42,24 +43,24 @@ def resolve_scalars(
     """Give the scalars of a document their YAML types, except in keys and string fields."""
     if isinstance(value, list):
         return [
-            resolve_scalars(element, source, string_fields, is_string=is_string)
+            resolve_scalars(element, source, warn, string_fields, is_string=is_string)
             for element in value
         ]
     if isinstance(value, dict):
         return {
-            str(key): resolve_scalars(element, source, frozenset())
+            str(key): resolve_scalars(element, source, warn, frozenset())
             if key == _NUMBERS_BY_LABEL
             else resolve_scalars(
-                element, source, string_fields, is_string=is_string or key in string_fields
+                element, source, warn, string_fields, is_string=is_string or key in string_fields
             )
             for key, element in value.items()
         }
     if not isinstance(value, Scalar):
         return value
-    return str(value) if is_string else _resolve_scalar(value, source)
+    return str(value) if is_string else _resolve_scalar(value, source, warn)
 
 
-def _resolve_scalar(value: Scalar, source: str) -> Any:  # noqa: ANN401 - what YAML holds
+def _resolve_scalar(value: Scalar, source: str, warn: Callable[[str, str], None]) -> object:
     """Return a scalar with its YAML type, and warn if its number is not the obvious one."""
     try:
         resolved = value.resolved()
@@ -67,7 +68,5 @@ def _resolve_scalar(value: Scalar, source: str) -> Any:  # noqa: ANN401 - what Y
         raise ValueError(f"{error} (line {value.line})") from error
     for pattern, problem in _AMBIGUOUS_NUMBERS.items():
         if not value.tag and not isinstance(resolved, str) and pattern.fullmatch(value):
-            report(
-                f"warning: {source}:{value.line}: {value} is read as {resolved}", f"it {problem}"
-            )
+            warn(f"{source}:{value.line}: {value} is read as {resolved}", f"it {problem}")
     return resolved
