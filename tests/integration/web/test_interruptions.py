@@ -560,7 +560,7 @@ def test_a_schedule_runs_once_and_shows_its_run(
     page.get_by_role("button", name="Run now").dblclick()
     assert methods.count("POST") == 1
     page.get_by_role("status").get_by_role("link").click()
-    page.get_by_role("button", name="Approve").wait_for()
+    page.get_by_role("region", name="Approval of ask").wait_for()
 
 
 def test_the_calendar_starts_today(server: Orchestrator, chromium: Browser, token: str) -> None:

@@ -224,6 +224,18 @@ def test_a_viewer_follows_a_run_and_has_no_buttons(teams: Teams, sign_in: SignIn
     assert not page.get_by_role("alert").count()
 
 
+def test_a_job_names_its_account_and_the_sources_of_its_secrets(
+    teams: Teams, sign_in: SignIn
+) -> None:
+    secrets = [{"name": "DB", "shared": "database", "as_file": True}]
+    job = {"name": "dump", "command": ["true"], "service_account": "default"}
+    teams.call("POST", "jobs?namespace=bank", {**job, "env_vars": {"secrets": secrets}})
+    page = sign_in("ada", "jobs/bank/dump")
+    page.get_by_text("DB from the shared secret database, as a file").wait_for()
+    expect(page.locator(".facts div", has_text="Service account")).to_contain_text("default")
+    teams.call("DELETE", "jobs/dump?namespace=bank")
+
+
 def test_a_role_for_one_job_shows_and_runs_only_that(teams: Teams, sign_in: SignIn) -> None:
     teams.start("purge")
     page = sign_in("otto", "jobs")

@@ -24,6 +24,11 @@ class Grants {
     this.namespaces = new Map(Object.entries(namespaces));
   }
 
+  /** Whether the user may read any job or run. */
+  get seesJobs() {
+    return this.mayRead("jobs", true) || this.mayRead("runs", true);
+  }
+
   /** @param {string[]} groups */
   isInAny(groups) {
     return groups.some((group) => this.groups.includes(group));

@@ -123,9 +123,11 @@ class ScopedList extends List {
   async read(signal) {
     const query = new URLSearchParams(this.query);
     const job = query.get("job");
-    const scopes = (await readGrants())
-      .scopesOf(this.resource, query.get("namespace") ?? ALL)
-      .filter(({ name }) => !job || !name || name === job);
+    const own = await readGrants();
+    const namespace = query.get("namespace") ?? ALL;
+    // Without any role for jobs, the server's denial says which one to ask for.
+    const granted = own.seesJobs ? own.scopesOf(this.resource, namespace) : [{ namespace }];
+    const scopes = granted.filter(({ name }) => !job || !name || name === job);
     const parts = await Promise.all(
       scopes.slice(0, SCOPES_MAX).map((scope) => this.#readScope(scope, signal)),
     );

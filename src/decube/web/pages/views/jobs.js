@@ -181,14 +181,15 @@ export function RunTable({ job }) {
     },
   ];
   // Outside of `Waiting`, the filters keep the focus while the list loads.
-  return html`<div class="filters">${!job && html`<${NamespaceFilter} />`}<${RunFilters} /></div>
+  return html`${job && html`<div class="filters"><${RunFilters} /></div>`}
     <${Waiting} source=${runs}>
     <${DataTable} name="runs" columns=${columns} rows=${runs.items} isCut=${runs.isCut} keyOf=${(run) => run.id}
       linkOf=${(run) => to(["runs", run.id])} empty=${emptyTextOf(runs, empty)} /><//>`;
 }
 
 export function Runs() {
-  return html`<${Heading} title="Runs" /><${RunTable} />`;
+  return html`<${Heading} title="Runs"><div class="filters"><${NamespaceFilter} /><${RunFilters} /></div><//>
+    <${RunTable} />`;
 }
 
 export function Executors() {

@@ -1,4 +1,5 @@
 // The start page: the server's health, and the problems that need attention.
+import { grants } from "../core/grants.js";
 import { html } from "../core/html.js";
 import { NODES, PODS, table } from "../core/kubernetes.js";
 import { list, replication, scopedList } from "../core/lists.js";
@@ -29,9 +30,12 @@ const FINISHED = "status.phase!=Pending,status.phase!=Running,status.phase!=Unkn
 
 export function Overview() {
   const { state, failure } = useSource(server);
+  const own = useSource(grants());
+  // After a failure, the card says what is wrong.
+  const hasRuns = has("jobs") && Boolean(own.value?.mayRead("runs", true) ?? own.failure);
   if (failure?.status === 403 && token()) {
     return html`<${Heading} title="Overview" /><${Attention} />
-      ${has("jobs") && html`<div class="cards"><${Runs} /></div>`}
+      ${hasRuns && html`<div class="cards"><${Runs} /></div>`}
       <p class="soft">Your roles do not include the state of the server (get nodeinfo.decube).</p>`;
   }
   return html`
@@ -42,7 +46,7 @@ export function Overview() {
         state &&
         html`<div class="cards">
           ${has("kubernetes") ? html`<${Pods} /><${Nodes} />` : html`<${OtherPods} />`}
-          ${has("jobs") && html`<${Runs} />`}
+          ${hasRuns && html`<${Runs} />`}
           <${Store} state=${state} />
           ${state.node.role !== "none" && html`<${Peers} />`}
           <${Clusters} />

@@ -34,7 +34,13 @@ export function Approval({ run, step, task }) {
 
 /** @param {{approval: any}} props */
 function Subject({ approval }) {
-  const { arguments: given, machines = [], outputs, values, has_all_outputs: isComplete } = approval;
+  const {
+    arguments: given,
+    machines = [],
+    outputs,
+    values,
+    has_all_outputs: isComplete,
+  } = approval;
   const rows = [
     ...Object.entries(given).map((pair) => ["parameter", ...pair]),
     ...(machines.length ? [["choice at the start", "machines", machines.join(", ")]] : []),

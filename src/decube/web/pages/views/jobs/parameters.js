@@ -1,6 +1,6 @@
 // The fields for the parameters of a job or an approval, with the server's error at its field.
 import { html, useLayoutEffect, useRef } from "../../core/html.js";
-import { sentence } from "../../show/basics.js";
+import { sentence, withCommands } from "../../show/basics.js";
 import { ComputedField } from "./choices.js";
 
 /** Return whether `Parameters` shows a failure. @param {any} failure @param {any[]} parameters */
@@ -20,7 +20,9 @@ export function filledIn(form, parameters) {
 /** @param {{parameters: any[], failure: any, computedFor?: (name: string) => any}} props */
 export function Parameters({ parameters, failure, computedFor }) {
   return parameters.map(
-    (parameter) => html`<${Parameter} key=${parameter.name} parameter=${parameter} computed=${computedFor?.(parameter.name)}
+    (
+      parameter,
+    ) => html`<${Parameter} key=${parameter.name} parameter=${parameter} computed=${computedFor?.(parameter.name)}
       failure=${failure?.field === parameter.name ? failure : null} />`,
   );
 }
@@ -36,6 +38,7 @@ function Parameter({ parameter, failure, computed }) {
   return html`<label ref=${label}><span>${parameter.name}${parameter.required && " *"}</span>
     <${parameter.choices_from ? ComputedField : Field} parameter=${parameter} ...${computed} />
     ${failure && html`<small class="bad" role="alert">${sentence(failure.message)}</small>`}
+    ${failure?.hint && html`<small>${withCommands(sentence(failure.hint))}</small>`}
     <small class="soft">${parameter.description}</small></label>`;
 }
 
