@@ -54,7 +54,6 @@ from decube.kit.log_file import Rotation
 from decube.kit.process.installed_package import installed_package
 from decube.kit.process.memory import trim_heap_periodically
 from decube.kit.tasks import cancel_and_wait
-from decube.model.cluster_objects import ClusterObjectsHook
 from decube.model.replication import NOT_REPLICATED
 from decube.model.reserved_keys import OwnerToken
 from decube.objects.codec import UnreadableRows
@@ -148,13 +147,11 @@ async def open_application(
     )
     core_parts = _create_core_parts(node, backend, dependencies, real_pods, mode)
     parts: tuple[Part, ...] = (*core_parts, access_part, LocalAccessPart(access, mode.owner))
-    cluster = ClusterObjectsHook()
-    jobs = await _create_jobs_parts(node, dependencies, cluster) if settings.jobs.enabled else None
-    parts, orchestrator = parts + (jobs or ()), None
+    jobs = await _create_jobs_parts(node, dependencies) if settings.jobs.enabled else None
+    parts += jobs or ()
+    orchestrator = None
     if settings.orchestrator.enabled:
-        orchestrator = await _create_orchestrator(node, dependencies, real_pods, access_part)
-        orchestrator.part.namespace_content = jobs[0].content if jobs else None
-        cluster.objects = orchestrator.part.object_fields()
+        orchestrator = await _create_orchestrator(node, dependencies, real_pods, access_part, jobs)
         parts += (orchestrator.part, orchestrator.connection_details)
         if settings.security.issue_certificates:
             await listeners.use_issued_certificate(orchestrator)
@@ -362,7 +359,7 @@ def _store_tasks(
 
 
 async def _create_jobs_parts(
-    node: NodeState, dependencies: _PartDependencies, cluster: ClusterObjectsHook
+    node: NodeState, dependencies: _PartDependencies
 ) -> tuple[JobsPart, *tuple[Part, ...]]:
     await asyncio.to_thread(importlib.import_module, "decube.jobs.part")
     from decube.daemon import job_teams  # noqa: PLC0415 - only with jobs
@@ -388,13 +385,16 @@ async def _create_jobs_parts(
         run_tokens=dependencies.guard.run_tokens,
         parse_quantity=job_teams.parse_quantity,
         withdraw_grants=job_teams.grant_withdrawal(dependencies.guard, dependencies.recovery.gate),
-        cluster=cluster,
     )
     return jobs_parts(needs)
 
 
 async def _create_orchestrator(
-    node: NodeState, dependencies: _PartDependencies, real_pods: RealPods, access_part: AccessPart
+    node: NodeState,
+    dependencies: _PartDependencies,
+    real_pods: RealPods,
+    access_part: AccessPart,
+    jobs: tuple[JobsPart, *tuple[Part, ...]] | None,
 ) -> Orchestrator:
     """Create the orchestrator, and let it admit the pods and roles that other parts write."""
     keys = await asyncio.to_thread(
@@ -421,6 +421,9 @@ async def _create_orchestrator(
     real_pods.writer, access_part.role_store = part.flat_pods, part.role_store
     access_part.reports_roles = False
     access.run_tokens.accounts = part.run_accounts()
+    if jobs:
+        part.namespace_content = jobs[0].content
+        jobs[0].computed_choices.cluster = part.object_fields()
     return orchestrator
 
 

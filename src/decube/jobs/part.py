@@ -72,7 +72,6 @@ from decube.jobs.workflows.audit import audit_timeouts
 from decube.jobs.workflows.service import WorkflowService
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
-from decube.model.cluster_objects import ClusterObjectsHook
 from decube.serving.part import GrpcCall, Part, Task
 from decube.serving.problem_source import ProblemSource
 from decube.serving.rest.cors import Cors
@@ -113,7 +112,6 @@ class JobsNeeds:
     is_leader: Callable[[], bool]
     kubernetes_secrets: KubernetesSecrets
     peers: Peers | None = None
-    cluster: ClusterObjectsHook = field(default_factory=ClusterObjectsHook)
     run_tokens: RunTokenHooks = field(default_factory=RunTokenHooks)
     parse_quantity: Callable[[str], int]
     withdraw_grants: Callable[[str], Awaitable[None]]
@@ -234,7 +232,8 @@ class JobsPart(Part):
     def _connect_choices(self) -> ChoiceService:
         """Check computed choices and chosen machines, whatever starts a run."""
         needs, services = self._needs, self.services
-        computed = ComputedChoices(needs.guard, needs.cluster, services.history, self._clock)
+        computed = ComputedChoices(needs.guard, services.history, self._clock)
+        self.computed_choices = computed
         choices = ChoiceService(services.jobs.get, computed, services.dispatcher.sessions)
         services.jobs.authorize_choices = computed.authorize_publisher
         services.runs.admit_choices = choices.admit_run

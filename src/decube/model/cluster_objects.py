@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 if TYPE_CHECKING:
@@ -36,10 +35,3 @@ class ClusterObjects(Protocol):
     ) -> list[str]:
         """Return the scalars at a JSONPath, ordered by the objects' names. Raises `Invalid`."""
         ...
-
-
-@dataclass(slots=True)
-class ClusterObjectsHook:
-    """Holds the orchestrator's `ClusterObjects`, if the server has one."""
-
-    objects: ClusterObjects | None = None

@@ -140,6 +140,10 @@ class _Sources:
         return list(self._read_job()["job"]["env_vars"].get(kind, ()))
 
     def _machines(self) -> Candidates:
+        if self._run:
+            used = {entry["executor"] for step in self._steps() for entry in step["runs"]}
+            yield from ((name, "") for name in sorted(used) if name)
+            return
         for machine in self._read_job("/machines")["machines"]:
             yield machine["name"], ",".join(map("=".join, machine["labels"].items()))
 

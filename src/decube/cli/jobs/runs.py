@@ -28,6 +28,7 @@ from decube.kit.errors import Denied, Invalid, NotFound
 from decube.model.qualified_names import namespace_of
 
 _NOT_IN_STATUS: Final = ("attempts", "files", "is_workflow", "resource_version")
+_DIGITS: Final = re.compile(r"[0-9]+")
 _RUN_ID: Final = re.compile(r"[1-9][0-9]{18}")
 _LIMIT_DEFAULT: Final = 50
 _EXIT_CODES: Final = {"SUCCEEDED": 0, "TIMED_OUT": 124, "CANCELLED": 130}
@@ -65,10 +66,10 @@ RUN: Final = RestResource(
 )
 
 
-def parse_run_id(run: str, pointer: str = "") -> str:
+def parse_run_id(run: str, pointer: str = "", *, form: re.Pattern[str] = _DIGITS) -> str:
     """Return the id in an argument. `pointer` names a command with a namesake. Raises `Invalid`."""
     run_id = RUN.parse(run)
-    if not _RUN_ID.fullmatch(run_id):
+    if not form.fullmatch(run_id):
         raise Invalid(
             f'"{run}" is not the id of a run: ids have 19 digits',
             field="run",
@@ -217,7 +218,8 @@ def cancel(
 def select_runs(runs: Sequence[str], server: JobServer, *, in_doubt: bool) -> Sequence[str]:
     """Return the given run ids or, with `in_doubt`, runs whose outcome a rollback lost."""
     if not in_doubt:
-        return [parse_run_id(run) for run in RUN.parse_all(runs)]
+        # The server would reject a wrong id only after the runs before it have changed.
+        return [parse_run_id(run, form=_RUN_ID) for run in RUN.parse_all(runs)]
     if runs:
         raise Invalid("give either runs or --in-doubt", field="in_doubt")
     query = {"state": "IN_DOUBT", **server.list_query()}

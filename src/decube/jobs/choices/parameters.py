@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from decube.jobs.runs.history import RunHistory
     from decube.jobs.types import ChoiceSource, Job, JobSpec, Parameter
     from decube.kit.clock import Clock
-    from decube.model.cluster_objects import ClusterObjects, ClusterObjectsHook, ListedKind
+    from decube.model.cluster_objects import ClusterObjects, ListedKind
 
 CHOICES_MAX: Final = 5000
 _TIMEOUT_S: Final = 10.0
@@ -40,13 +40,14 @@ _NAME_PATH: Final = ".metadata.name"
 
 
 class ComputedChoices:
-    """Lists the current choices of parameters, and checks arguments against them."""
+    """Lists the current choices of parameters, and checks arguments against them.
 
-    def __init__(
-        self, guard: Guard, cluster: ClusterObjectsHook, history: RunHistory, clock: Clock
-    ) -> None:
+    The daemon sets `cluster` if the server has the orchestrator.
+    """
+
+    def __init__(self, guard: Guard, history: RunHistory, clock: Clock) -> None:
         self._guard = guard
-        self._cluster = cluster
+        self.cluster: ClusterObjects | None = None
         self._history = history
         self._clock = clock
 
@@ -147,11 +148,11 @@ class ComputedChoices:
         return Attributes(Permission("list", kind.resource, kind.group), namespace)
 
     def _objects(self) -> ClusterObjects:
-        if self._cluster.objects is None:
+        if self.cluster is None:
             raise Invalid(
                 "this server has no Kubernetes API: start it with `decube up --orchestrator`"
             )
-        return self._cluster.objects
+        return self.cluster
 
     def _find_kind(self, source: ChoiceSource) -> ListedKind:
         if (kind := self._objects().find_kind(source.kind)) is None:

@@ -86,7 +86,9 @@ def test_only_the_listed_arguments_accept_an_empty_value() -> None:
         # An unset variable must not select a global job, or grant those to an executor.
         commands = ("jobs ", "access tokens create ", "nodes token create ")
         is_of_jobs = name.startswith(commands) and argument.name == "--namespace"
-        is_excepted = is_of_jobs or name in NOT_IN_ALL_NAMESPACES
+        # Nor may it select all machines.
+        is_choice = argument.name == "--machine" and "logs" not in name
+        is_excepted = is_of_jobs or is_choice or name in NOT_IN_ALL_NAMESPACES
         entries = set() if is_excepted else listed & {name, argument.name}
         used |= entries
         has_converter = argument.parameter.converter is not None
