@@ -220,6 +220,13 @@ def read_vault_pattern(text: str) -> str:
     return text.strip("/")
 
 
+def read_issuer(text: str) -> str:
+    """Read the URL of an OIDC issuer. Tokens repeat it, so it must have one spelling."""
+    if not re.fullmatch(r"https?://[^\s/?#@]+(/[^\s?#]*)?", text):
+        raise ValueError("it is not the URL of an issuer: write it like https://HOST/oidc")
+    return text.rstrip("/")
+
+
 def read_origin(text: str) -> str:
     """Read a web page's origin, which has a scheme and no path. `*` stands for any text in it."""
     bare = text.removesuffix("/")

@@ -38,7 +38,9 @@ from decube.jobs.definitions.secret_sources.shared import SharedSecretService
 from decube.jobs.definitions.secret_sources.vault import VaultClient
 from decube.jobs.definitions.secrets import SecretCipher, SecretService
 from decube.jobs.definitions.service import DefinitionService
+from decube.jobs.identity.oidc import OidcIssuer
 from decube.jobs.identity.policy import AccountPolicy
+from decube.jobs.identity.rest import OidcRoutes
 from decube.jobs.identity.tokens import RunTokens
 from decube.jobs.key_rotation import KeyRotation
 from decube.jobs.logs.run_lookup import StoredRunLookup
@@ -255,6 +257,9 @@ class JobsPart(Part):
         runs.require_accounts, environments.issue_token = policy.require_accounts, tokens.issue
         self.services.dispatcher.assigner.cluster_of = tokens.cluster_of
         needs.run_tokens.authenticate = tokens.authenticate
+        url = needs.settings.jobs.oidc_issuer
+        issuer = OidcIssuer(url, needs.keyring.identity, self._clock, RandomIds())
+        self._oidc = OidcRoutes(issuer, lambda: needs.run_tokens.accounts is not None)
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:
         """Return the REST routes of jobs, secrets, logs, runs, executors and schedules."""
@@ -266,7 +271,7 @@ class JobsPart(Part):
             ),
             ChoiceRoutes(self._choices),
             SecretRoutes(services),
-            SharedSecretRoutes(services.shared_secrets),
+            SharedSecretRoutes(services.shared_secrets, services.jobs),
             LogRoutes(services.logs, streams, self.cors, services.authorization.authorize_log),
             FileRoutes(services.artifacts),
             RunRoutes(services, streams),
@@ -280,6 +285,7 @@ class JobsPart(Part):
         return RestRoutes(
             *endpoints,
             DeliveryRoutes(self._receiver),
+            self._oidc,
             refine_schemas=refine_job_schemas,
             streamed_suffixes=(STREAMED_SUFFIX,),
         )

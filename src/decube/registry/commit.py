@@ -5,7 +5,8 @@ One transaction stores or removes all objects of a commit, or none. It has, for 
     conditions   its key is unchanged, or for a create unused and in an active namespace;
                  its new addresses and ports are free; whatever admission has relied on
     writes       the object, in its storage version and within the size limit, an Event with its
-                 lease; its reservations (`reservations.py`); the usage of its quotas (`quotas/`)
+                 lease; its reservations (`reservations.py`); the usage of its quotas (`quotas/`);
+                 the run of a job that has asked for it (`run_writes.py`)
 
 If a condition fails, the transaction reads the objects instead, and `conflicts.py` decides about
 another attempt.
@@ -32,6 +33,7 @@ from decube.registry.reservations import (
     plan_ip_and_port_release_if_unreadable,
     plan_ip_and_port_reservations,
 )
+from decube.registry.run_writes import LAST_RUN_WRITE_KEY, encode_run_write
 from decube.registry.storage.rows import (
     encode_for_storage,
     encode_update_for_storage,
@@ -189,6 +191,9 @@ class Committer:
             operations += extra.writes
             reads.append(RangeRequest(range=KeyRange(key)))
             frees_space = frees_space and _frees_space(write, value)
+        if (user := first.options.user) is not None and user.method == "run-token":
+            record = encode_run_write(user, (write.key for write, _ in encoded))
+            operations.append(Put(LAST_RUN_WRITE_KEY, record))
         if first.operation == "CREATE":
             compares += await self._namespaces.active_namespace_preconditions(
                 first.kind, first.new["metadata"]

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import msgspec
 
+from decube.access.users import User
 from decube.kit.errors import Exhausted
 from decube.kube.errors import StatusError, bad_request, conflict, ignore_status
 from decube.kube.finalizers import FOREGROUND, ORPHAN
@@ -73,7 +74,8 @@ class DeleteRequest(msgspec.Struct, frozen=True):
     cached: KeyValue | None = None
     """The object in the watch cache, which has checked that it is readable."""
     is_best_effort: bool = False
-    """As in `WriteOptions`."""
+    user: User | None = None
+    """These two are as in `WriteOptions`."""
 
 
 class ObjectDeleter:
@@ -125,7 +127,9 @@ class ObjectDeleter:
             operation="DELETE",
             effect=effect,
             options=WriteOptions(
-                is_dry_run=bool(options.dry_run), is_best_effort=request.is_best_effort
+                user=request.user,
+                is_dry_run=bool(options.dry_run),
+                is_best_effort=request.is_best_effort,
             ),
             new=new,
             old=old,

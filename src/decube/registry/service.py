@@ -260,7 +260,9 @@ class Registry:
         # Other controllers replace pods, which is only safe after their agents have stopped them.
         can_skip_grace = client.user is not None or client.is_cleanup
         removal = prepare_removal if can_skip_grace else None
-        request = DeleteRequest(kind, key, options, admit, removal, cached, client.is_best_effort)
+        request = DeleteRequest(
+            kind, key, options, admit, removal, cached, client.is_best_effort, client.user
+        )
         async with (
             self.quotas.pause_quota_updates(namespace) if kind is RESOURCE_QUOTAS else nullcontext()
         ):

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING
 
 import httpx2
 import pytest
+from joserfc import jwt
+from joserfc.jwk import KeySet
 from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.jobs.plain_http import NO_CAS
 from tests.support.jobs.runbooks import (
@@ -22,7 +25,7 @@ from tests.support.jobs.runbooks import (
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import wait_until
 
-from decube.client.routes import JOBS, RUNS, SIGNED_TOKENS, TOKENS
+from decube.client.routes import JOBS, OIDC_TOKENS, RUNS, SHARED_SECRETS, SIGNED_TOKENS, TOKENS
 from decube.kit.errors import DecubeError, Denied, Invalid, NotFound
 
 if TYPE_CHECKING:
@@ -110,8 +113,18 @@ def test_deleting_the_account_ends_its_tokens_for_good(shop: Shop, tmp_path: Pat
 
 def test_every_change_of_what_runs_needs_the_right_to_the_account(shop: Shop) -> None:
     writes = ["get", "create", "update", "delete"]
-    eve = shop.add("eve", {"jobs": writes, "jobs/secrets": writes, "runs": ["create", "get"]})
+    eve = shop.add(
+        "eve",
+        {
+            "jobs": writes,
+            "jobs/secrets": writes,
+            "sharedsecrets": writes,
+            "runs": ["create", "get"],
+        },
+    )
     shop.sam.publish("guarded", "true", env_vars={"secrets": [{"name": "SCRIPT"}]})
+    shop.sam.publish("sharing", "true", env_vars={"secrets": [{"name": "A", "shared": "script"}]})
+    eve.call("PUT", f"{SHARED_SECRETS}/unused", query=SHOP, body={"value": "id"})
     path, plain = f"{JOBS}/guarded", {"command": ["id"]}
     step = {"name": "a", "command": ["id"], "service_account": "deployer"}
     moved = {"name": "a", "job": "guarded", "requires": {"owner": "eve"}}
@@ -123,6 +136,7 @@ def test_every_change_of_what_runs_needs_the_right_to_the_account(shop: Shop) ->
         ("PUT", path, plain),
         ("PUT", f"{path}/secrets/SCRIPT", {"value": "id"}),
         ("DELETE", f"{path}/secrets/SCRIPT", None),
+        ("PUT", f"{SHARED_SECRETS}/script", {"value": "id"}),
     ):
         with pytest.raises(Denied, match="create on serviceaccounts/token for deployer"):
             eve.call(method, route, query=SHOP, body=body)
@@ -176,3 +190,83 @@ def test_each_step_has_the_account_of_the_job_that_contains_its_command(shop: Sh
         "none": "",
         "job": "",
     }
+
+
+def test_history_and_audit_log_name_the_run_its_requester_and_its_approver(shop: Shop) -> None:
+    ann = shop.add("ann", {"runs": ["get"], "runs/approve": ["create"]}, "leads")
+    change = "decube scale deployment/web --replicas 3; decube delete configmap old"
+    steps = [
+        {"name": "ask", "approval": {"groups": ["leads"]}},
+        {"name": "change", "needs": ["ask"], "command": ["sh", "-ec", change]},
+    ]
+    shop.node.kubectl("create", "deployment", "web", "--image=a", "-n", "shop")
+    shop.create("/api/v1/namespaces/shop/configmaps", "old")
+    shop.sam.publish("scale", steps=steps)
+    run_id = shop.rita.start("scale")
+    wait_until(lambda: shop.rita.run(run_id)["awaiting_approval"], "it awaits the approval")
+    ann.call("POST", f"{RUNS}/{run_id}/steps/ask/approve", body={})
+    assert shop.rita.wait(run_id)["state"] == "SUCCEEDED"
+    shop.create("/api/v1/namespaces/shop/configmaps", "later")
+
+    (step,) = shop.sam.call("GET", RUNS, query={"parent": run_id})["runs"]
+    run = {"id": step["id"], "job": "shop/scale", "requester": "rita", "approvers": ["ann"]}
+    run |= {"workflow": run_id, "step": "change"}
+    timeline = json.loads(shop.sam.cli("history", "-n", "shop", "-o", "json").stdout)
+    assert [
+        (entry["name"], entry["type"], entry.get("run")) for entry in timeline["items"][:4]
+    ] == [
+        ("later", "Created", None),
+        ("old", "Deleted", run),
+        ("web", "Updated", run),
+        ("old", "Created", None),
+    ]
+    shown = shop.sam.cli("history", "deployment/web", "-n", "shop").stdout
+    assert f"(step change of run {run_id}), requested by rita, approved by ann\n" in shown
+
+    def audited() -> list[dict[str, list[str]]]:
+        lines = (shop.node.directory / "data" / "audit.log").read_text().splitlines()
+        entries = (json.loads(line) for line in lines if '"deployments/scale"' in line)
+        return [entry["user_extra"] for entry in entries if entry["user"] == ACCOUNT]
+
+    wait_until(audited, "the audit log has the change")
+    assert audited()[-1] == {
+        "decube.io/run": [step["id"]],
+        "decube.io/job": ["shop/scale"],
+        "decube.io/workflow-run": [run_id],
+        "decube.io/step": ["change"],
+        "decube.io/requester": ["rita"],
+        "decube.io/approvers": ["ann"],
+    }
+
+
+def test_an_oidc_token_is_verified_by_the_published_keys_and_opens_no_api(shop: Shop) -> None:
+    ask = 'decube jobs oidc-token "$file" >"$DECUBE_RESULTS/jwt"'
+    shop.sam.publish("oidc", ask, results=["jwt"])
+    address = shop.node.rest_address
+    keys = KeySet.import_key_set(shop.node.get_from_rest_port("/oidc/jwks").json())
+    discovery = shop.node.get_from_rest_port("/oidc/.well-known/openid-configuration").json()
+    for audience in ("decube", "https://kubernetes.default.svc.cluster.local"):
+        body = {"job": "oidc", "arguments": {"file": audience}}
+        run_id = shop.rita.call("POST", RUNS, query=SHOP, body=body)["run"]["id"]
+        assert shop.rita.wait(run_id)["state"] == "SUCCEEDED"
+        with shop.sam.rest.download(f"{RUNS}/{run_id}/files/jwt") as (_, chunks):
+            token = b"".join(chunks).decode().strip()
+        claims = jwt.decode(token, keys, ["ES256"]).claims
+        assert (
+            claims.items()
+            >= {
+                "iss": discovery["issuer"],
+                "sub": "serviceaccount:shop:deployer:job:shop/oidc",
+                "aud": audience,
+                "exp": claims["iat"] + 300,
+                "namespace": "shop",
+                "job": "shop/oidc",
+                "run": run_id,
+                "requester": "rita",
+            }.items()
+        )
+        assert rejection_of(address, token)
+        with pytest.raises(DecubeError, match="401"):
+            Member(address, token).call("GET", CONFIG_MAPS)
+    with pytest.raises(Invalid, match="only a run gets an OIDC token"):
+        shop.ada.call("POST", OIDC_TOKENS, body={"audience": "vault"})

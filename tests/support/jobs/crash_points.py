@@ -35,6 +35,7 @@ _POLL_S: Final = 0.005
 
 def _traced(script: str = ":") -> list[str]:
     note = 'echo "{} $STEP_NAME${{ITEM:+/$ITEM}}" >> "$directory/trace"'
+    script = f'echo "$DECUBE_TOKEN" > "$directory/token-$EXECUTION_ID"; {script}'
     return ["sh", "-ec", f"{note.format('start')}; sleep 0.1; {script}; {note.format('end')}"]
 
 
@@ -85,6 +86,11 @@ class CrashedRun(NamedTuple):
     def trace(self) -> list[str]:
         """Return the starts and ends of the steps' processes, in their order."""
         return _read_trace(self.directory)
+
+    def tokens(self) -> dict[str, str]:
+        """Return the token that each step's run had, by its id; "" without a ServiceAccount."""
+        files = self.directory.glob("token-*")
+        return {file.name.removeprefix("token-"): file.read_text().strip() for file in files}
 
 
 class CrashPoints:

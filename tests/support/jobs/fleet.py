@@ -15,6 +15,7 @@ from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.jobs.plain_http import NO_CAS
 from tests.support.node import EtcdProcess, NodeProcess
 from tests.support.waiting import WAIT_S_MAX
+from tools.ports import free_port
 
 from decube.client.local_token import FILE_NAME
 
@@ -36,6 +37,7 @@ class Fleet:
         self._directory = directory
         self.token_file = directory / "token"
         self.token_file.write_text(_TOKEN)
+        self.token = _TOKEN
         self.etcd = EtcdProcess(_made(directory / "etcd"))
         self.servers = [self._server(number) for number in range(servers)]
         self.executors: list[ExecutorProcess] = []
@@ -84,7 +86,9 @@ class Fleet:
 
     def request(self, method: str, path: str, body: object = None, tolerated: int = 0) -> Any:  # noqa: ANN401 - JSON
         """Ask the servers in turn until one succeeds or responds with the `tolerated` status."""
-        with httpx2.Client(headers={"authorization": f"Bearer {_TOKEN}"}, verify=NO_CAS) as client:
+        with httpx2.Client(
+            headers={"authorization": f"Bearer {self.token}"}, verify=NO_CAS
+        ) as client:
             ends_s = time.monotonic() + WAIT_S_MAX
             for server in itertools.cycle(self.servers):
                 if time.monotonic() > ends_s:
@@ -118,6 +122,24 @@ class Fleet:
         for server in self.servers:
             server.kill()
         self.etcd.kill()
+
+
+class SecuredFleet(Fleet):
+    """A fleet with the orchestrator and access control, whose token is an administrator's."""
+
+    def __enter__(self) -> Self:
+        for server in self.servers:
+            server.command.append("--orchestrator")
+            server.environment["DECUBE_ORCHESTRATOR_ADDRESS"] = f"127.0.0.1:{free_port()}"
+        super().__enter__()
+        try:
+            self.token = self.request("POST", "access/init", {"user": "ada"})["token"]
+            self.token_file.write_text(self.token)
+            self.request("PUT", "access", {"is_on": True})
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
 
 
 def power_cut(executor: ExecutorProcess) -> None:

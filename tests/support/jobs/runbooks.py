@@ -114,17 +114,21 @@ class Shop:
             self.bind(name, name, "Role")
         return Member(self.node.rest_address, token)
 
-    def executor_options(self, executor: ExecutorProcess) -> tuple[str, ...]:
-        """Return the options with which an executor serves `shop`, whose jobs can use /tmp."""
+    def executor_options(
+        self, executor: ExecutorProcess, *, isolates: bool = False
+    ) -> tuple[str, ...]:
+        """Return the options with which an executor serves `shop`, by default sharing /tmp."""
         grant = ("--executor", executor.name, "--namespace", "shop")
         created = self.ada.cli("access", "tokens", "create", *grant, "-o", "json")
-        return "--isolation", "none", "--token", json.loads(created.stdout)["token"]
+        isolation = () if isolates else ("--isolation", "none")
+        return *isolation, "--token", json.loads(created.stdout)["token"]
 
 
 def tools_on_path() -> dict[str, str]:
     """Return the environment of an executor whose jobs find kubectl, helm and decube."""
     programs = (require("kubectl"), require("helm"), Path(DECUBE))
-    return {"PATH": os.pathsep.join((*(str(path.parent) for path in programs), os.environ["PATH"]))}
+    path = os.pathsep.join((*(str(path.parent) for path in programs), os.environ["PATH"]))
+    return {"PATH": path, "HOME": "/nonexistent"}  # so their caches go to the working directory
 
 
 def leaked_token(file: Path) -> str:
@@ -135,10 +139,10 @@ def leaked_token(file: Path) -> str:
 
 
 def rejection_of(address: str, token: str) -> str:
-    """Return why a server rejects a token; "" if it stands for `deployer`."""
+    """Return why a server rejects a token; "" if it stands for a ServiceAccount."""
     try:
         user = Member(address, token).call("GET", USER)["user"]
     except Unauthenticated as error:
         return error.message
-    assert user == ACCOUNT
+    assert user.startswith("system:serviceaccount:")
     return ""

@@ -39,6 +39,9 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "decube cluster snapshot": "its commands are alternatives for different failures",
         "": "run by tests/integration/tour/test_cluster_guide.py",
     },
+    "runbooks.md": {
+        "vault auth": "it needs a Vault; see tests/integration/programs/test_vault_login.py",
+    },
     "deploy.md": {
         "make wheel": "pip needs a package index, which the machines of tests cannot reach",
         "docker build": _NO_DOCKER,

@@ -20,6 +20,7 @@ from decube.apiserver.history.types import Timeline, TimelineEntry
 from decube.kit.errors import Compacted
 from decube.kit.offload import estimate_json_cost, offload
 from decube.kube.errors import StatusError, bad_request
+from decube.registry.run_writes import RunWriteReader
 from decube.store.types import Event, KeyRange, RangeRequest, Revision
 
 if TYPE_CHECKING:
@@ -81,6 +82,7 @@ class _TimelinePageReader:
         self._sources = sorted(query.sources, key=lambda source: source.storage_key_range.key)
         self._entries: list[TimelineEntry] = []
         self._size_bytes = 0
+        self._runs = RunWriteReader(store)
 
     async def read(self) -> Timeline:
         current = await self._times.sample_current_revision()
@@ -125,7 +127,7 @@ class _TimelinePageReader:
                 if self._is_page_full() and event.kv.mod_revision < self._entries[-1].revision:
                     return window._replace(last=event.kv.mod_revision)
                 if entry := await self._to_timeline_entry(self._sources[index], event):
-                    self._entries.append(entry)
+                    self._entries.append(replace(entry, run=await self._runs.run_of(event.kv)))
             window, spent = next_window, spent + cost
         return window
 

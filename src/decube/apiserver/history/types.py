@@ -6,6 +6,8 @@ from typing import Annotated, Any, Literal
 
 import msgspec
 
+from decube.model.run_tokens import ActingRun
+
 EntryType = Literal["Created", "Updated", "StatusUpdated", "Terminating", "Deleted", "Oldest"]
 """`Oldest` is the state of an object where the retained history begins."""
 
@@ -37,6 +39,8 @@ class TimelineEntry(_HistoryApiTypeBase, frozen=True, kw_only=True):
     previous_revision: int = 0
     """The revision to revert to in order to undo this write and all later ones."""
     manager: str = ""
+    run: ActingRun | None = None
+    """The run of a job that has made the write."""
     time: str = ""
     """The time of the write, if it is known to the second. Otherwise it may have bounds."""
     not_before: str = ""

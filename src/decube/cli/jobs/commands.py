@@ -34,6 +34,7 @@ _COMMANDS: Final = {
         "delete": "definitions:delete",
         "secrets": "secrets",
         "shared-secrets": "shared_secrets",
+        "oidc-token": "oidc_token:oidc_token",
     },
     "Compatibility": {
         "execute": "execute:execute",

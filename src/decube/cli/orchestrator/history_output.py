@@ -30,9 +30,13 @@ def print_entry(entry: "Object") -> None:
     manager = f"by {entry['manager']}" if "manager" in entry else "manager unknown"
     if entry["type"] == "Oldest" and "manager" in entry:
         manager = f"last recorded change {manager}"
+    if "run" in entry and "manager" not in entry:
+        manager = "by a job"
     subject = f"revision {entry['revision']}  {entry['kind'].lower()}/{entry['name']} {action}"
     details = f"{manager}, {_format_time_of(entry)}"
     print_line(f"{styled(escape_controls(subject), '1')}  {escape_controls(details)}")
+    if "run" in entry:
+        print_line(f"  {escape_controls(_describe_run(entry['run']))}")
     if "error" in entry:
         print_line(f"  {escape_controls(entry['error'])}")
     if entry["type"] not in _WHOLE_OBJECTS:
@@ -40,6 +44,14 @@ def print_entry(entry: "Object") -> None:
     if entry["type"] in ("Updated", "Deleted"):
         print_line(styled(f"  before this: revision {entry['previousRevision']}", "2"))
     print_line("")
+
+
+def _describe_run(run: "Object") -> str:
+    where = f"run {run['id']} of job {run['job']}"
+    if "workflow" in run:
+        where += f" (step {run['step']} of run {run['workflow']})"
+    approvers = f", approved by {', '.join(run['approvers'])}" if "approvers" in run else ""
+    return f"{where}, requested by {run['requester']}{approvers}"
 
 
 def print_changes(result: "Object") -> None:

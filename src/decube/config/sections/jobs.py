@@ -174,5 +174,14 @@ class JobsSettings(Section, frozen=True, kw_only=True):
             "`jobs.history`. Files that an unfinished run needs are kept longer."
         ),
     ] = parse_duration("7d")
+    oidc_issuer: Annotated[
+        str,
+        string_setting(
+            "Issuer of the OIDC tokens of runs, the same on all servers. For services that use "
+            "discovery, the URL at which they reach `/oidc` of the REST API, or a copy of it.",
+            parsers.read_issuer,
+            min_length=1,
+        ),
+    ] = "https://decube.internal/oidc"
     notifications: NotificationSettings = NotificationSettings()
     vault: VaultSettings = VaultSettings()

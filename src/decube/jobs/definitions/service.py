@@ -24,7 +24,7 @@ from decube.jobs.definitions.validation import (
 )
 from decube.jobs.identity.accounts import validate_accounts
 from decube.jobs.identity.policy import AccountPolicy
-from decube.jobs.namespaces import GLOBAL, namespace_of, namespace_of_object
+from decube.jobs.namespaces import GLOBAL, namespace_of, namespace_of_object, short_name
 from decube.jobs.types import Job, JobSpec
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import AlreadyExists, Conflict, Corrupt, Denied, Invalid, NotFound
@@ -59,6 +59,7 @@ JOBS: Final = Kind(
     needs_newer_release=lambda job: needs_newer_release(job.spec),
 )
 _NO_NAMESPACE: Final = Namespace("")
+_PAGE_JOBS: Final = 100
 _CLOCK: Final = SystemClock()
 _IDS: Final = RandomIds()
 
@@ -210,6 +211,19 @@ class DefinitionService:
         """Check that a user may change the secrets of a job, which can choose what it executes."""
         with suppress(NotFound):
             self.accounts.authorize_replacement(author, name, (await self.get(name)).spec)
+
+    async def authorize_shared_secret(self, name: str, author: User) -> None:
+        """Like `authorize_secrets`, for all jobs that use a shared secret."""
+        token = ""
+        while True:
+            page = await self.list(
+                namespace=namespace_of(name), limit=_PAGE_JOBS, continue_token=token
+            )
+            for job in page.items:
+                if any(secret.shared == short_name(name) for secret in job.spec.env_vars.secrets):
+                    self.accounts.authorize_replacement(author, job.metadata.name, job.spec)
+            if not (token := page.continue_token):
+                return
 
     async def _validate(self, job: Job, author: User | None) -> None:
         """Validate a job, in a worker thread if that is expensive. Raises `Invalid`, `Denied`."""

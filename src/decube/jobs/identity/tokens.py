@@ -128,11 +128,18 @@ class RunTokens:
         """Keep a queued run from getting secrets that the account's right does not protect."""
         name = run.spec.job
         account = account_of(name, run.spec.task.service_account)
-        if account not in accounts_of(name, (await self._get_job(name)).spec):
-            raise NotFound(
-                f"job {name} does not run as ServiceAccount {account} any more: `decube jobs retry "
-                f"{run.spec.parent or run.metadata.name}` starts the run again"
-            )
+        job = (await self._get_job(name)).spec
+        shared = {secret.shared for secret in run.spec.secret_options if secret.shared}
+        if account not in accounts_of(name, job):
+            change = f"does not run as ServiceAccount {account}"
+        elif dropped := shared - {secret.shared for secret in job.env_vars.secrets}:
+            change = f"does not use the shared secret {min(dropped)}"
+        else:
+            return
+        raise NotFound(
+            f"job {name} {change} any more: `decube jobs retry "
+            f"{run.spec.parent or run.metadata.name}` starts the run again"
+        )
 
     def _token_of(self, run_id: str, attempt: int, account: str) -> str:
         key = hmac.digest(self._secret().encode(), _PURPOSE, "sha256")

@@ -9,6 +9,8 @@ import msgspec
 from decube.jobs.api.rest.authentication import JobNamespace, ListedNamespace
 from decube.jobs.api.rest.secrets import SecretStored, SecretValue
 from decube.jobs.namespaces import qualify
+from decube.serving.rest.access import user_of
+from decube.serving.rest.asgi import Scope
 from decube.serving.rest.parameters import ContinueToken, Limit, Path
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import Deleted
@@ -16,6 +18,7 @@ from decube.serving.rest.routing import STORE_ERRORS, delete, get, put
 
 if TYPE_CHECKING:
     from decube.jobs.definitions.secret_sources.shared import SharedSecretService
+    from decube.jobs.definitions.service import DefinitionService
 
 SharedName = Annotated[str, Path("The shared secret's name.", example="database")]
 
@@ -39,7 +42,8 @@ class SharedSecretList(msgspec.Struct, frozen=True):
 class SharedSecretRoutes:
     """The handlers of the routes for shared secrets."""
 
-    def __init__(self, secrets: SharedSecretService) -> None:
+    def __init__(self, secrets: SharedSecretService, jobs: DefinitionService) -> None:
+        self._jobs = jobs
         self._secrets = secrets
 
     @get("/api/v1/shared-secrets", needs("list", "sharedsecrets"), errors=(410, *STORE_ERRORS))
@@ -61,13 +65,14 @@ class SharedSecretRoutes:
         errors=STORE_ERRORS,
     )
     async def set_shared_secret(
-        self, name: SharedName, body: SecretValue, namespace: JobNamespace = ""
+        self, scope: Scope, name: SharedName, body: SecretValue, namespace: JobNamespace = ""
     ) -> SecretStored:
         """Create a shared secret, or replace its value.
 
         A job uses it with `shared` in `env_vars.secrets`.
         """
         name = qualify(namespace, name)
+        await self._jobs.authorize_shared_secret(name, user_of(scope))
         await self._secrets.set(name, body.value)
         return SecretStored(name)
 
@@ -76,9 +81,13 @@ class SharedSecretRoutes:
         needs("delete", "sharedsecrets", name="name"),
         errors=STORE_ERRORS,
     )
-    async def remove_shared_secret(self, name: SharedName, namespace: JobNamespace = "") -> Deleted:
+    async def remove_shared_secret(
+        self, scope: Scope, name: SharedName, namespace: JobNamespace = ""
+    ) -> Deleted:
         """Remove a shared secret.
 
         Runs that need it fail from now on. `deleted` is false if it did not exist.
         """
-        return Deleted(await self._secrets.remove(qualify(namespace, name)))
+        name = qualify(namespace, name)
+        await self._jobs.authorize_shared_secret(name, user_of(scope))
+        return Deleted(await self._secrets.remove(name))

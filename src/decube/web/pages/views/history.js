@@ -3,7 +3,7 @@ import { callExactly } from "../core/api.js";
 import { html, useEffect, useState } from "../core/html.js";
 import { pathOf } from "../core/kubernetes.js";
 import { accessTo, useAllowed } from "../core/permissions.js";
-import { toObject } from "../core/router.js";
+import { to, toObject } from "../core/router.js";
 import { withWriteOptions } from "../core/writes.js";
 import { toYaml } from "../core/yaml.js";
 import { Problem, State } from "../show/basics.js";
@@ -108,6 +108,13 @@ async function readEntries(path, known, signal) {
   return timeline;
 }
 
+/** @param {{run: any}} props the run of a job that has made a change */
+function ActingRun({ run }) {
+  const address = run.workflow ? to(["runs", run.workflow], { step: run.step }) : to(["runs", run.id]);
+  const approvers = run.approvers ? `, approved by ${run.approvers.join(", ")}` : "";
+  return html`<span>in <a href=${address}>run ${run.workflow ?? run.id} of ${escaped(run.job)}</a>${escaped(`, requested by ${run.requester}${approvers}`)}</span>`;
+}
+
 /** @param {{entry: any, hasSubject: boolean, onRevert: () => void}} props */
 function Entry({ entry, hasSubject, onRevert }) {
   const [label, tone] = TYPES[entry.type] ?? [entry.type, "plain"];
@@ -119,6 +126,7 @@ function Entry({ entry, hasSubject, onRevert }) {
       ${hasSubject && html`<a href=${address}>${entry.kind} ${escaped(entry.name)}</a>`}
       <span><${Time} entry=${entry} /></span>
       ${entry.manager ? html`<span>by <b>${escaped(entry.manager)}</b></span>` : html`<span class="soft">manager unknown</span>`}
+      ${entry.run && html`<${ActingRun} run=${entry.run} />`}
       <span class="soft">revision ${entry.revision}</span>
       ${["Updated", "Deleted"].includes(entry.type) && html`<${RevertButton} entry=${entry} onClick=${onRevert} />`}
     </header>
