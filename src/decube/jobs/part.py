@@ -31,6 +31,7 @@ from decube.jobs.artifacts.storage import FileStorage
 from decube.jobs.choices.parameters import ComputedChoices
 from decube.jobs.choices.service import ChoiceService
 from decube.jobs.compat.octavius.registrations import OctaviusRegistrations
+from decube.jobs.definitions.account_policy import AccountPolicy
 from decube.jobs.definitions.catalog import JobCatalog
 from decube.jobs.definitions.secret_sources.policy import SecretPolicy
 from decube.jobs.definitions.secret_sources.reader import SecretSources
@@ -39,7 +40,6 @@ from decube.jobs.definitions.secret_sources.vault import VaultClient
 from decube.jobs.definitions.secrets import SecretCipher, SecretService
 from decube.jobs.definitions.service import DefinitionService
 from decube.jobs.identity.oidc import OidcIssuer
-from decube.jobs.identity.policy import AccountPolicy
 from decube.jobs.identity.rest import OidcRoutes
 from decube.jobs.identity.tokens import RunTokens
 from decube.jobs.key_rotation import KeyRotation

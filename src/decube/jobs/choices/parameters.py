@@ -16,8 +16,8 @@ from decube.access.users import User, service_account_groups, service_account_us
 from decube.jobs.choices.machines import listed
 from decube.jobs.definitions.arguments import value_error
 from decube.jobs.definitions.choice_rules import computed_parameters, publisher_of
+from decube.jobs.definitions.service_accounts import account_of
 from decube.jobs.definitions.step_items import parse_items
-from decube.jobs.identity.accounts import account_of
 from decube.jobs.namespaces import beside, namespace_of, short_name
 from decube.jobs.runs.history import RunQuery
 from decube.kit.errors import Corrupt, Denied, Invalid, NotFound, Unauthenticated, Unavailable

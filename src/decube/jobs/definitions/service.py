@@ -10,9 +10,11 @@ import msgspec
 from decube.access.guard import OpenGuard
 from decube.access.run_tokens import RunTokenHooks
 from decube.jobs.admission import AdmittedObjects, NamespaceAdmission
+from decube.jobs.definitions.account_policy import AccountPolicy
 from decube.jobs.definitions.choice_rules import validate_choice_rules, with_publisher
 from decube.jobs.definitions.listing import list_query
 from decube.jobs.definitions.secrets import JOB_SECRETS
+from decube.jobs.definitions.service_accounts import validate_accounts
 from decube.jobs.definitions.step_jobs import read_step_jobs
 from decube.jobs.definitions.step_validation import steps_weight, validate_steps
 from decube.jobs.definitions.steps import needs_newer_release
@@ -22,8 +24,6 @@ from decube.jobs.definitions.validation import (
     validate_job,
     validate_qualified_job_name,
 )
-from decube.jobs.identity.accounts import validate_accounts
-from decube.jobs.identity.policy import AccountPolicy
 from decube.jobs.namespaces import GLOBAL, namespace_of, namespace_of_object, short_name
 from decube.jobs.types import Job, JobSpec
 from decube.kit.clock import Clock, SystemClock

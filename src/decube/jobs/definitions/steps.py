@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from decube.jobs.identity.accounts import names_account
+from decube.jobs.definitions.service_accounts import names_account
 from decube.jobs.types import Task
 from decube.kit.errors import Invalid
 

@@ -1,1 +1,1 @@
-"""The identity of runs: their ServiceAccounts, their tokens, and OIDC tokens for other services."""
+"""The identity of runs: their tokens for the cluster, and OIDC tokens for other services."""

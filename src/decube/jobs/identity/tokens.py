@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.access.authentication.jwt import token_error
 from decube.access.users import User, service_account_groups, service_account_user_name
-from decube.jobs.identity.accounts import account_of, accounts_of
+from decube.jobs.definitions.service_accounts import account_of, accounts_of
 from decube.jobs.protocol import RunCluster
 from decube.jobs.runs.states import is_finished
 from decube.kit.errors import Conflict, Corrupt, NotFound
@@ -27,7 +27,7 @@ from decube.model.run_tokens import RUN_TOKEN_PREFIX, ActingRun
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from decube.jobs.identity.policy import AccountPolicy
+    from decube.jobs.definitions.account_policy import AccountPolicy
     from decube.jobs.runs.types import Run
     from decube.jobs.types import Job
     from decube.kit.clock import Clock

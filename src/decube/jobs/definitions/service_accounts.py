@@ -70,8 +70,9 @@ def validate_accounts(job: str, spec: JobSpec) -> None:
                 f"step {step.name} cannot have a {_FIELD}: {reason}",
                 field=f"steps.{step.name}.{_FIELD}",
             )
-    variables = (*spec.env_vars.args, *spec.env_vars.secrets)
-    if accounts_of(job, spec) and any(variable.name == _KUBECONFIG for variable in variables):
+    names = {parameter.name for parameter in spec.env_vars.args}
+    names |= {secret.name for secret in spec.env_vars.secrets}
+    if accounts_of(job, spec) and _KUBECONFIG in names:
         raise Invalid(
             f"env_vars {_KUBECONFIG} is reserved: with a {_FIELD}, each run gets a kubeconfig",
             field="env_vars",

@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.access.permissions import Attributes, Permission
+from decube.jobs.definitions.service_accounts import accounts_of
 from decube.jobs.definitions.steps import OVERRIDES, jobs_named_by
-from decube.jobs.identity.accounts import accounts_of
 from decube.jobs.namespaces import beside
 from decube.kit.errors import Conflict, Denied, NotFound
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from decube.access.guard import Guard
     from decube.access.run_tokens import AccountSource, AccountState, RunTokenHooks
     from decube.access.users import User
-    from decube.jobs.identity.accounts import Account
+    from decube.jobs.definitions.service_accounts import Account
     from decube.jobs.types import JobSpec, Step, StepJob
 
 _USE: Final = Permission("create", "serviceaccounts/token", "")
