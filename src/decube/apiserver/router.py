@@ -54,6 +54,7 @@ from decube.apiserver.http.websockets import validate_handshake_and_extract_toke
 from decube.apiserver.identity.account_tokens import ServiceAccountAuthenticator
 from decube.apiserver.identity.revocations import TokenRevocationCache
 from decube.apiserver.identity.token_key import KEYS_PATH, TokenSigningKey
+from decube.apiserver.job_resources.kinds import JOBS_PATH
 from decube.apiserver.openapi.handler import openapi_v3_response
 from decube.apiserver.streaming.handler import AGENTS_PATH, STREAMING_SUBRESOURCES, PodStreamHandler
 from decube.apiserver.tables.convertor import partial_object_metadata
@@ -80,10 +81,12 @@ if TYPE_CHECKING:
     from decube.apiserver.health import ApiServerReadinessTracker
     from decube.apiserver.http.request import ApiRequest
     from decube.apiserver.identity.signers import NodeCertificateSigner
+    from decube.apiserver.job_resources.handler import JobResourceHandler
     from decube.apiserver.policy_addresses.publisher import NetworkPolicyPeerIpPublisher
     from decube.apiserver.streaming.agent_connections import AgentConnectionBroker
     from decube.kit.clock import Clock
     from decube.kube.usage.reports import ResourceUsageCache
+    from decube.model.job_resources import JobResources
     from decube.registry.cache.listers import ObjectLister
     from decube.registry.cache.watch_caches import WatchCacheManager
     from decube.registry.options import WriteOptions
@@ -143,7 +146,9 @@ class Router:
         self.prometheus = MetricsHandler(readiness, self._flow_control)
         self._aggregator = aggregator
         self.watch_caches = watch_caches
-        self._catalogue = watch_caches.catalogue
+        self._catalogue = self._published_kinds = watch_caches.catalogue
+        self._jobs: JobResourceHandler | None = None
+        self._clock = clock
         self._definitions = watch_caches.definitions
         accounts = ServiceAccountAuthenticator(
             token_key, listers, TokenRevocationCache(store, clock), clock
@@ -183,6 +188,14 @@ class Router:
         self._pod_streams = PodStreamHandler(registry, addresses, links)
         self._metrics = ResourceMetricsHandler(usage, watch_caches, clock)
 
+    def serve_jobs(self, source: JobResources) -> None:
+        """Add the group `jobs.decube.io`."""
+        from decube.apiserver.job_resources import handler  # noqa: PLC0415 - only with jobs
+
+        self._jobs = handler.JobResourceHandler(source, self._catalogue, self.access, self._clock)
+        self._published_kinds = self._jobs.catalogue
+        self._discovery = DiscoveryHandler(self._published_kinds, self._aggregator)
+
     async def route(  # noqa: C901, PLR0911 - the steps of a request, in their order
         self, request: ApiRequest
     ) -> Response | ChunkedResponse | HijackedResponse:
@@ -200,6 +213,8 @@ class Router:
             await self._flow_control.admit(request, user)
             return await self._aggregated_api_handler.handle(server, user, request)
         await next_stage()
+        if self._jobs is not None and request.path.startswith(JOBS_PATH):
+            return await self._route_job_request(self._jobs, user, request)
         target = request.target = resolve_resource_request(
             self._catalogue, request.method, request.path, request.query
         ) or await self._resolve_path_with_latest_crds(request)
@@ -219,6 +234,16 @@ class Router:
         if target.verb in ("get", "list", "watch"):
             return await self._route_read_request(target, request)
         return await self._read_body_and_write(target, request, user)
+
+    async def _route_job_request(
+        self, jobs: JobResourceHandler, user: User, request: ApiRequest
+    ) -> Response | ChunkedResponse:
+        target = request.target = jobs.resolve(request)
+        await self._flow_control.admit(request, user)
+        if target is not None:
+            return await jobs.handle(user, target, request)
+        self.access.authorize_unknown_resource_request(user, request)
+        return await self._serve_non_resource_url(request)
 
     async def _read_body_and_write(
         self, target: ResourceRequest, request: ApiRequest, user: User
@@ -375,7 +400,7 @@ class Router:
         from decube.apiserver.openapi import v2  # noqa: PLC0415 - rarely needed
 
         aggregated = self._aggregator.openapi_v2_documents()
-        return await v2.openapi_v2_response(request, self._catalogue, aggregated)
+        return await v2.openapi_v2_response(request, self._published_kinds, aggregated)
 
     async def _serve_non_resource_url(self, request: ApiRequest) -> Response:
         """Serve metrics, discovery, OpenAPI, and the OpenID documents of the token issuer."""
@@ -391,7 +416,7 @@ class Router:
         if request.path == "/":
             return json_response({"paths": sorted((*_INDEXED_PATHS, *self._discovery.paths()))})
         response = self._discovery.handle(request) or openapi_v3_response(
-            request, self._catalogue, self._aggregator.openapi_v3_hashes()
+            request, self._published_kinds, self._aggregator.openapi_v3_hashes()
         )
         if response is None:
             raise path_not_found_error()

@@ -12,6 +12,7 @@ from decube.access.run_tokens import RunTokenHooks
 from decube.jobs.admission import AdmittedObjects, NamespaceAdmission
 from decube.jobs.api.authorization import JobAuthorization
 from decube.jobs.api.local_access import LocalAccess
+from decube.jobs.api.resources import StoredJobResources
 from decube.jobs.api.rest.authentication import authenticated
 from decube.jobs.api.rest.choices import ChoiceRoutes
 from decube.jobs.api.rest.executors import ExecutorLabelRoutes, ExecutorRoutes
@@ -222,6 +223,7 @@ class JobsPart(Part):
         self._file_retention = FileRetention(files.own_location, store, file_history_s, clock)
         self._meter = StorageMeter(storage, services.logs.storage, quotas, clock, file_history_s)
         self.content = JobContent(services, storage, self._meter, clock, needs.withdraw_grants)
+        self.resources = StoredJobResources(services, storage, needs.guard)
         self.cors = Cors(settings.api.rest.cors_origins, settings.api.rest.cors_headers)
         self._pause = services.dispatcher.sessions.pause
         self._registrations = OctaviusRegistrations(store, services.secrets, unreadable)

@@ -134,6 +134,7 @@ class KubernetesControlPlanePart(Part):
         router = self._new_api_router(guard, links, registrar)
         self._revision_times = router.history.revision_times
         self._diagnosis = router.diagnosis
+        self.serve_jobs = router.serve_jobs
         self.api = KubernetesApi(router, Auditor(guard), drain)
         self.flat_pods = RestApiPodWriter(router.access, registry, self._watch_caches)
         self.role_store = QuotaEnforcingRoleStore(store, registry.quotas)

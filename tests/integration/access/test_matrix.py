@@ -132,8 +132,8 @@ def kubernetes_requests(server: Orchestrator) -> dict[str, tuple[str, str]]:
     return requests
 
 
-def check_kubernetes(server: Orchestrator, principals: list[Principal]) -> None:
-    """Check the Kubernetes API, to which the mode makes no difference."""
+def check_kubernetes(server: Orchestrator, principals: list[Principal], mode: Mode) -> None:
+    """Check the Kubernetes API, to which the mode makes a difference only for jobs."""
     requests, wrong = kubernetes_requests(server), []
     assert requests.keys() == {entry.operation for entry in entries_of("kubernetes")}
     for entry in entries_of("path"):
@@ -146,7 +146,10 @@ def check_kubernetes(server: Orchestrator, principals: list[Principal]) -> None:
                 body = BODIES.get(entry.operation, b"[]")
                 is_admitted = api.is_admitted(*requests[entry.operation], body)
                 is_listed = entry.rule == "all" or known.name in entry.rule.split(",")
-                if is_admitted != (known.has(entry.role) or is_listed):
+                role = (
+                    "masters" if entry.rule == "jobs" and mode != "access control" else entry.role
+                )
+                if is_admitted != (known.has(role) or is_listed):
                     wrong.append((principal.name, entry.operation, is_admitted))
     assert not wrong, "\n".join(map(str, wrong))
 
@@ -206,5 +209,5 @@ def test_a_server_with_the_orchestrator(tmp_path: Path, mode: Mode) -> None:
         if mode == "access control":
             owner.token = next(user.token for user in principals if user.name == "administrator")
             owner.call("PUT", ACCESS, body={"is_on": True})
-        check_kubernetes(server, principals)
+        check_kubernetes(server, principals, mode)
         check_rest_and_grpc(server, principals, mode)

@@ -17,6 +17,7 @@ from decube.apiserver.auth.impersonation import (
 from decube.apiserver.auth.signers import SignerAuthorizer
 from decube.apiserver.http.request_info import parse_unknown_resource_request
 from decube.apiserver.identity.join_tokens import is_join_token_secret
+from decube.apiserver.job_resources.kinds import JOBS_GROUP, to_job_permission
 from decube.kit.errors import Denied, Unauthenticated
 from decube.kit.http.messages import bearer_token
 from decube.kube.errors import StatusError, forbidden
@@ -46,6 +47,7 @@ _INTERACTIVE_SUBRESOURCES: Final = ("attach", "exec", "portforward")
 """Their WebSocket upgrade is a GET, but they require the verb `create` too."""
 _EVERYTHING: Final = Attributes(Permission(cast("Verb", ALL), ALL, ALL))
 _NAME_SELECTOR: Final = re.compile(r"metadata\.name==?([^=]+)")
+_JOB_SELECTOR: Final = re.compile(r"spec\.job==?([^=]+)")
 
 
 class ApiServerAccessControl:
@@ -133,6 +135,9 @@ class ApiServerAccessControl:
         permission = Permission(cast("Verb", target.verb), resource, kind.group)
         name = target.name or (name_from_field_selector(target.verb, query) if query else "")
         action = Attributes(permission, target.authorization_namespace, name)
+        if kind.group == JOBS_GROUP:
+            job = name_from_field_selector(target.verb, query or {}, _JOB_SELECTOR)
+            action = to_job_permission(Attributes(permission, target.namespace, name), job)
         try:
             self._guard.check(user, action)
         except (Denied, Unauthenticated) as error:
@@ -187,12 +192,14 @@ def _credentials_from_request(request: ApiRequest) -> RequestCredentials | None:
     return RequestCredentials(authorization, certificate, address_of(scope))
 
 
-def name_from_field_selector(verb: str, query: Mapping[str, str]) -> str:
-    """Return the `metadata.name` that a list's or watch's field selector requires, or ""."""
+def name_from_field_selector(
+    verb: str, query: Mapping[str, str], term: re.Pattern[str] = _NAME_SELECTOR
+) -> str:
+    """Return the name that a list's or watch's field selector requires with a `term`, or ""."""
     if verb not in ("list", "watch"):
         return ""
     selector = query.get("fieldSelector", "")
     if "\\" in selector:
         return ""  # an escaped comma does not end a term
-    terms = map(_NAME_SELECTOR.fullmatch, selector.split(","))
+    terms = map(term.fullmatch, selector.split(","))
     return next((match[1] for match in terms if match), "")

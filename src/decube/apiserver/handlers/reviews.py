@@ -10,6 +10,7 @@ from decube.access.guard import RequestCredentials
 from decube.access.permissions import Attributes, Permission, Verb
 from decube.access.users import AUTHENTICATED, User
 from decube.apiserver.identity.account_tokens import TokenUserAndAudiences
+from decube.apiserver.job_resources.kinds import to_job_permission
 from decube.kit.errors import DecubeError, Denied, Unauthenticated
 from decube.kit.offload import offload
 from decube.kube.errors import bad_request, invalid
@@ -145,7 +146,8 @@ def _access_review_attributes(target: ResourceRequest, spec: dict[str, Any]) -> 
         f"{attributes.get('resource', '*')}{suffix}",
         attributes.get("group", ""),
     )
-    return Attributes(permission, attributes.get("namespace", ""), attributes.get("name", ""))
+    action = Attributes(permission, attributes.get("namespace", ""), attributes.get("name", ""))
+    return to_job_permission(action)
 
 
 def _validate_selectors(attributes: Object) -> FieldErrorList:

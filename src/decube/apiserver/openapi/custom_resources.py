@@ -146,6 +146,10 @@ def _openapi_paths(kind: ResourceKind) -> Iterator[tuple[str, dict[str, Any]]]:
     if scope:
         yield f"{root}/{kind.resource}", {"get": _openapi_operation(kind, "list")}
     collection = f"{root}{scope}/{kind.resource}"
+    if "create" not in kind.verbs and "delete" not in kind.verbs:
+        yield collection, {"get": _openapi_operation(kind, "list")}
+        yield f"{collection}/{{name}}", {"get": _openapi_operation(kind, "get")}
+        return
     yield (
         collection,
         {"get": _openapi_operation(kind, "list"), "post": _openapi_operation(kind, "post")},
