@@ -422,7 +422,7 @@ async def _create_orchestrator(
     access_part.reports_roles = False
     access.run_tokens.accounts = part.run_accounts()
     if jobs:
-        part.namespace_content = jobs[0].content
+        part.connect_jobs(jobs[0].content, jobs[0].resources)
         jobs[0].computed_choices.cluster = part.object_fields()
     return orchestrator
 

@@ -57,6 +57,7 @@ if TYPE_CHECKING:
     from decube.apiserver.handlers.machine_join import MachineRegistrar
     from decube.controllers.runtime.controller import AnyController
     from decube.kit.crypto.encryption import Encryption
+    from decube.model.job_resources import JobResources
     from decube.model.namespace_content import NamespaceContent
     from decube.orchestrator.node_registry.configuration import NodeHeartbeatConfig
     from decube.registry.quotas.enforcer import QuotaEnforcer
@@ -134,7 +135,7 @@ class KubernetesControlPlanePart(Part):
         router = self._new_api_router(guard, links, registrar)
         self._revision_times = router.history.revision_times
         self._diagnosis = router.diagnosis
-        self.serve_jobs = router.serve_jobs
+        self._serve_jobs = router.serve_jobs
         self.api = KubernetesApi(router, Auditor(guard), drain)
         self.flat_pods = RestApiPodWriter(router.access, registry, self._watch_caches)
         self.role_store = QuotaEnforcingRoleStore(store, registry.quotas)
@@ -175,6 +176,11 @@ class KubernetesControlPlanePart(Part):
     def object_fields(self) -> ObjectFields:
         """Return what lists the computed choices of jobs."""
         return ObjectFields(self._listers)
+
+    def connect_jobs(self, content: NamespaceContent, resources: JobResources) -> None:
+        """Count and delete the jobs of namespaces, and show jobs and runs in the API."""
+        self.namespace_content = content
+        self._serve_jobs(resources)
 
     def run_accounts(self) -> RunAccounts:
         """Return the source of the ServiceAccounts that jobs name."""
