@@ -30,6 +30,10 @@ RUN python -m venv /opt/decube \
 FROM gcr.io/etcd-development/etcd:v3.7.1 AS etcd
 
 FROM python:3.13-slim-trixie
+# For jobs from Git.
+RUN apt-get update \
+ && apt-get install --yes --no-install-recommends git openssh-client \
+ && rm -rf /var/lib/apt/lists/*
 RUN groupadd --gid 1000 decube \
  && useradd --uid 1000 --gid 1000 --home-dir /var/lib/decube --no-create-home \
       --shell /usr/sbin/nologin decube \

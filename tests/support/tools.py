@@ -162,6 +162,8 @@ TOOLS: Final[dict[str, Tool]] = {
     "curl": _debian("curl"),
     "etcdctl 3.4": _etcd_client("etcdctl", "3.4", "apt-get install etcd-client"),
     "fish": _debian("fish"),
+    "git": _debian("git"),
+    "sshd": Tool(_program("sshd", "/usr/sbin/sshd"), "apt-get install openssh-server"),
     "ip": _debian("iproute2", "ip"),
     "iptables": _debian("iptables", "iptables-nft"),
     "libfaketime": Tool(

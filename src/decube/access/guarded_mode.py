@@ -56,6 +56,7 @@ _OPEN_RESOURCES: Final = frozenset(
         # In every mode these are only for the owner; see `jobs.api.local_access`.
         *((GROUP, name) for name in ("jobs", "jobs/secrets", "runs", "runs/log", "schedules")),
         *((GROUP, name) for name in ("executors", "executors/work", "sharedsecrets", "triggers")),
+        *((GROUP, name) for name in ("jobsources", "jobsources/sync")),
         *((GROUP, name) for name in ("runs/approve", "runs/files", "runs/reject")),
     }
 )

@@ -5,6 +5,7 @@ from typing import Final
 PODS: Final = "/api/v1/pods"
 LEASES: Final = "/api/v1/leases"
 JOBS: Final = "/api/v1/jobs"
+JOB_SOURCES: Final = "/api/v1/jobsources"
 SHARED_SECRETS: Final = "/api/v1/shared-secrets"
 JOB_SECRETS: Final = "/api/v1/job-secrets"
 RUNS: Final = "/api/v1/runs"

@@ -17,6 +17,7 @@ from decube.jobs.definitions.secret_sources.shared import SHARED_SECRETS, Shared
 from decube.jobs.definitions.secrets import JOB_SECRETS, JobSecrets, SecretService
 from decube.jobs.runs.storage import FINISHED_RUNS, RUNS
 from decube.jobs.schedules.types import SCHEDULES, Schedule
+from decube.jobs.sources.types import SOURCES, Source
 from decube.jobs.triggers.types import TRIGGERS, Trigger
 from decube.kit.clock import SystemClock
 from decube.kit.errors import NotFound
@@ -56,6 +57,7 @@ class KeyRotation:
             + await self._reencrypt_all(OCTAVIUS_EXECUTORS, self._reencrypt_token)
             + await self._reencrypt_all(SCHEDULES, self._reencrypt_schedule)
             + await self._reencrypt_all(TRIGGERS, self._reencrypt_trigger)
+            + await self._reencrypt_all(SOURCES, self._reencrypt_source)
             + await self._reencrypt_all(RUNS, self._reencrypt_run)
             + await self._reencrypt_all(FINISHED_RUNS, self._reencrypt_run)
         )
@@ -97,6 +99,10 @@ class KeyRotation:
     def _reencrypt_trigger(self, trigger: Trigger) -> Trigger:
         ciphertext = self._secrets.reencrypt(trigger.spec.secrets)
         return replace(trigger, spec=replace(trigger.spec, secrets=ciphertext))
+
+    def _reencrypt_source(self, source: Source) -> Source:
+        ciphertext = self._secrets.reencrypt(source.spec.credential)
+        return replace(source, spec=replace(source.spec, credential=ciphertext))
 
     def _reencrypt_run(self, run: Run) -> Run:
         ciphertext = self._secrets.reencrypt(run.spec.secret_arguments)

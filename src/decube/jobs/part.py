@@ -65,6 +65,8 @@ from decube.jobs.schedules.launcher import ScheduleLauncher, ScheduleTimer
 from decube.jobs.schedules.runs import QueueSubmitter
 from decube.jobs.schedules.service import ScheduleService
 from decube.jobs.schedules.types import SCHEDULES
+from decube.jobs.sources.service import SourceService
+from decube.jobs.sources.wiring import JobSources
 from decube.jobs.teams.content import JobContent
 from decube.jobs.teams.usage import StorageMeter
 from decube.jobs.triggers.receiver import DeliveryReceiver
@@ -210,10 +212,12 @@ class JobsPart(Part):
         self._needs, self._clock, self._storage = needs, clock, storage
         self._timer = ScheduleTimer(store, unreadable, launcher, is_leader=self._is_leader)
         self._sender = NotificationSender(store, runs.get, delivery, is_leader=self._is_leader)
-        self._create_dependents(stored_triggers, files)
+        self._create_dependents(stored_triggers, files, admission)
         self._connect_identities(environments)
 
-    def _create_dependents(self, stored_triggers: Objects[Trigger], files: FileStorage) -> None:
+    def _create_dependents(
+        self, stored_triggers: Objects[Trigger], files: FileStorage, admission: NamespaceAdmission
+    ) -> None:
         """Create what builds on the services."""
         needs, services, clock, storage = self._needs, self.services, self._clock, self._storage
         store, unreadable, settings = needs.store, needs.unreadable, needs.settings
@@ -232,6 +236,8 @@ class JobsPart(Part):
         self._metrics = AutomationMetrics(store, unreadable, self._receiver, self._sender)
         self._register_metrics(needs.metrics)
         self._choices = self._connect_choices()
+        sources = SourceService(store, services, self._choices, admission, needs.guard)
+        self._sources = JobSources(store, sources, settings.jobs.git, needs.data_directory)
 
     def _connect_choices(self) -> ChoiceService:
         """Check computed choices and chosen machines, whatever starts a run."""
@@ -282,6 +288,7 @@ class JobsPart(Part):
             ExecutorLabelRoutes(self._needs.store),
             ScheduleRoutes(services.schedules),
             TriggerRoutes(services.triggers),
+            self._sources.routes,
             authorization=services.authorization,
         )
         return RestRoutes(
@@ -316,10 +323,11 @@ class JobsPart(Part):
             Task("notifications", partial(when_known, self._sender.run)),
             Task("job-quotas", partial(self._meter.run, self._is_leader)),
             Task("trigger-deliveries", self._deliveries.run),
+            *self._sources.tasks(self._is_leader),
         )
 
     def problem_sources(self) -> tuple[ProblemSource, ...]:
-        """Return the sources `schedules`, `runs` and `executors`."""
+        """Return the sources `schedules`, `runs`, `executors` and `jobsources`."""
         problems = JobProblems(self.services, self._storage, self._clock)
         admits = self.services.access.admits
 
@@ -332,7 +340,7 @@ class JobsPart(Part):
             "runs": of_runs,
             "executors": problems.of_executors,
         }
-        return tuple(
+        own = (
             ProblemSource(
                 name=name,
                 find=find,
@@ -342,6 +350,7 @@ class JobsPart(Part):
             )
             for name, find in sources.items()
         )
+        return (*own, self._sources.problems)
 
     def health_problem(self) -> str:
         """Report logs that cannot be saved, and quotas that cannot be measured."""

@@ -38,6 +38,8 @@ Verdict = Literal["accepted", "stale"]
 OUTPUTS_FEATURE: Final = "outputs"
 FILES_FEATURE: Final = "files"
 """The features of executors that report the values of runs, and that transfer their files."""
+SCRIPTS_FEATURE: Final = "scripts"
+"""The feature of executors that obey `Assignment.scripts`."""
 SECRET_FILES_FEATURE: Final = "secret-files"  # noqa: S105 - a name
 """The feature of executors that obey `Assignment.secret_files`."""
 IDENTITY_FEATURE: Final = "service_account"
@@ -118,6 +120,8 @@ class Assignment(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     The job gets the value of each variable in `secret_files` as a private file, and its path in
     the variable. A run with such files must require `SECRET_FILES_FEATURE`.
     `namespace_uid` tells the job's Namespace from earlier ones of that name.
+
+    `scripts` is an archive that is downloaded like an input. The command starts among its files.
     """
 
     run: str
@@ -132,6 +136,7 @@ class Assignment(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_urgent: bool = False
     cluster: RunCluster | None = None
     namespace_uid: str = ""
+    scripts: StoredFile | None = None
 
 
 class Artifacts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

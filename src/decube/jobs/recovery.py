@@ -29,6 +29,7 @@ from decube.jobs.runs.states import DISPATCHED_STATES, is_finished, mark_in_doub
 from decube.jobs.runs.storage import FINISHED_RUNS, RUNS, SLOTS_PREFIX, idempotency_key
 from decube.jobs.runs.types import Run
 from decube.jobs.schedules.types import SCHEDULES, Schedule, due_time
+from decube.jobs.scripts import SCRIPTS_PREFIX, scripts_key
 from decube.jobs.triggers.recovery import TRIGGER_PREFIXES, plan_triggers
 from decube.kit.errors import DecubeError
 from decube.model.recovery import Outcome, RecoveryPlan, Rollback, key_suffix, rows_with_prefix
@@ -49,7 +50,7 @@ _EXECUTORS: Final = EXECUTORS.root.encode()
 _OUTBOX: Final = OUTBOX_PREFIX.encode()
 _REGISTRATIONS: Final = f"{ROOT}octavius-executors/".encode()
 PREFIXES: Final = (
-    *(_RUNS, SLOTS_PREFIX, REVISIONS_PREFIX),
+    *(_RUNS, SLOTS_PREFIX, REVISIONS_PREFIX, SCRIPTS_PREFIX),
     *(_SCHEDULES, _EXECUTORS, _OUTBOX, _REGISTRATIONS),
     *TRIGGER_PREFIXES,
 )
@@ -109,11 +110,14 @@ def _plan_run_repairs(rollback: Rollback, plan: RecoveryPlan) -> list[Run]:
 
 
 def _plan_references(rollback: Rollback, run: Run, plan: RecoveryPlan) -> None:
-    """Plan the index entries and the job revision of a run that comes from the later data."""
+    """Plan the index entries, job revision and scripts of a run that comes from the later data."""
     plan.writes |= dict.fromkeys(index_entries(run, is_finished=is_finished(run)), b"")
-    key = revision_key(run.spec.revision)
-    if key not in rollback.restored and (value := (rollback.later or {}).get(key)):
-        plan.writes[key] = value
+    keys = [revision_key(run.spec.revision)]
+    if (origin := run.spec.origin) and origin.scripts:
+        keys.append(scripts_key(run.spec.job, origin.scripts.sha256))
+    for key in keys:
+        if key not in rollback.restored and (value := (rollback.later or {}).get(key)):
+            plan.writes[key] = value
 
 
 def _report_unfinished_run(plan: RecoveryPlan, run: Run) -> None:

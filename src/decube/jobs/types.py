@@ -401,14 +401,31 @@ class JobSpec(Task, frozen=True, omit_defaults=True):
         return self.authorized_groups if self.restrict_logs else ()
 
 
+class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The `source` that has published a job, and the `commit` and `file` of its definition.
+
+    `scripts` is the archive of the files beside the definitions, if there are any. Only its source
+    changes a `managed` job. One that has `left` the repository, or that the removal of its source
+    has `released`, keeps its last commit until somebody changes it.
+    """
+
+    source: str
+    commit: str
+    file: str = ""
+    scripts: StoredFile | None = None
+    state: Literal["managed", "left", "released"] = "managed"
+
+
 class StepJob(msgspec.Struct, frozen=True, omit_defaults=True):
     """A job that a step names, as it was published when the workflow's run was queued."""
 
     spec: JobSpec
     labels: dict[str, str] = {}
+    origin: Origin | None = None
 
 
 class Job(Resource, frozen=True, rename="camel", omit_defaults=True):
     """A published job, stored at `/decube/jobs/NAME`. The name is qualified; see `namespaces`."""
 
     spec: JobSpec = JobSpec()
+    origin: Origin | None = None

@@ -68,6 +68,9 @@ LOCATIONS: Final = (
         "secret parameters of schedule",
     ),
     EncryptedFieldLocation(b"/decube/triggers/", ("spec", "secrets"), JOBS, "secret of trigger"),
+    EncryptedFieldLocation(
+        b"/decube/job-sources/", ("spec", "credential"), JOBS, "credential of source"
+    ),
     EncryptedFieldLocation(b"/decube/runs/", *_OF_RUN),
     EncryptedFieldLocation(b"/decube/finished-runs/", *_OF_RUN),
 )

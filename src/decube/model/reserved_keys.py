@@ -31,11 +31,13 @@ OWNER_HEADER: Final = "decube-owner-token"
 OWNER_TOKEN_FILE: Final = "etcd-token"  # noqa: S105 - a name
 """The file name in the data directory. Each start writes a new token."""
 JOB_PREFIXES: Final = tuple(
-    b"/decube/%s/" % kind for kind in (b"jobs", b"executors", b"runs", b"schedules", b"job-secrets")
+    b"/decube/%s/" % kind
+    for kind in (b"jobs", b"executors", b"runs", b"schedules", b"job-secrets", b"job-sources")
 )
 """Without access control, the etcd port lets only administrators put keys with these prefixes."""
 JOB_REMNANT_PREFIXES: Final = (
     b"/decube/finished-runs/",
+    b"/decube/job-scripts/",
     b"/decube/shared-secrets/",
     b"/decube/triggers/",
 )

@@ -7,7 +7,8 @@ the version that it was computed from. This module sets identity and bookkeeping
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic
+from copy import copy
+from typing import TYPE_CHECKING, Generic, Self
 
 import msgspec
 
@@ -44,6 +45,7 @@ if TYPE_CHECKING:
     from decube.objects.codec import UnreadableRows
     from decube.objects.kind import Kind
     from decube.objects.pagination import Page
+    from decube.objects.staging import StagedWrites
     from decube.objects.watch import ObjectEventBatch, WatchQuery
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, TxnResult
@@ -81,13 +83,19 @@ class Objects(Generic[T]):
     def __init__(
         self, store: Store, kind: Kind[T], unreadable: UnreadableRows, *, clock: Clock, ids: Ids
     ) -> None:
-        self._store = store
+        self._store: Store | StagedWrites = store
         self._kind = kind
         self._codec = Codec(kind, unreadable)
         self._lister = Lister(store, kind, self._codec)
         self._watcher = Watcher(store, kind, self._codec, self._lister)
         self._clock = clock
         self._ids = ids
+
+    def staged_in(self, stage: StagedWrites) -> Self:
+        """Return a copy whose writes wait in a stage. Its `get` sees them, its lists do not."""
+        staged = copy(self)
+        staged._store = stage  # noqa: SLF001 - its own class
+        return staged
 
     async def create(self, draft: T, *, companions: Companions = NO_COMPANIONS) -> T:
         """Store a new object.

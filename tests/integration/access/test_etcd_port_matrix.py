@@ -76,6 +76,8 @@ PREFIXES: Final = {
     "runs": "commands",
     "schedules": "commands",
     "shared-secrets": "guarded",
+    "job-scripts": "guarded",
+    "job-sources": "guarded",
     "tables": "open",
     "servers": "guarded",
     "timeline": "guarded",

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from tests.support.jobs.executor_process import ExecutorProcess
+from tests.support.jobs.git_host import GitHost
 from tests.support.jobs.real_server import RealJobServer
 from tests.support.nodes.containerd import IMAGE
 from tests.support.waiting import wait_until
@@ -61,3 +62,24 @@ def test_a_container_gets_a_secret_as_a_read_only_file(
         wait_until(lambda: not [*executor.directory.rglob("KEY")], "the file is deleted")
     finally:
         executor.close()
+
+
+def test_a_container_starts_among_the_scripts_of_its_commit(
+    node: NodeProcess, containerd: Containerd, tmp_path: Path
+) -> None:
+    node.environment["DECUBE_JOBS_GIT_ALLOWED_NETWORKS"] = "127.0.0.1/32"
+    node.ensure_started()
+    call = RealJobServer(node).client.call
+    executor = ExecutorProcess(tmp_path / "e", node.rest_address)
+    executor.start("--runtime", "container", "--containerd", str(containerd.socket))
+    job = f"name: a\nimage_name: {IMAGE}\ncommand: [./a.sh]\noutputs: [AT]"
+    try:
+        with GitHost(tmp_path / "host") as host:
+            host.commit({"a.yaml": job, "a.sh": "#!/bin/sh\necho AT=$PWD >$DECUBE_OUTPUTS"})
+            source = {"name": "ops", "url": host.url}
+            call("POST", "/api/v1/jobsources", body=source, query={"wait": "25"})
+        run_id = call("POST", "/api/v1/runs", body={"job": "a"})["run"]["id"]
+        run = call("GET", f"/api/v1/runs/{run_id}", query={"wait": "25"})["run"]
+    finally:
+        executor.close()
+    assert run["outputs"] == {"AT": "/run/decube-job/scripts"}, run["reason"]

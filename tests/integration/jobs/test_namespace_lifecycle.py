@@ -6,6 +6,7 @@ import json
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.jobs.git_host import GitHost
 from tests.support.jobs.shared_cluster import SharedCluster, shared_cluster
 from tests.support.waiting import wait_until
 
@@ -121,3 +122,22 @@ def test_a_new_namespace_inherits_nothing_even_after_a_crash(
     assert 'namespace.decube.io/old"' not in json.dumps(tokens)
     (shared,) = (token for token in tokens if token["id"] in shared_token)
     assert shared["labels"] == {"namespace.decube.io/old-2": "true"}
+
+
+def test_a_team_runs_scripts_from_git_until_its_namespace_is_deleted(
+    cluster: SharedCluster, tmp_path: Path
+) -> None:
+    cluster.cli("teams", "apply", "ops")
+    cluster.start_executor("--namespace", "ops")
+    job = "name: hello\ncommand: [./hello.sh]\nservice_account: default\n"
+    script = "#!/bin/sh\necho written > file; cat file\n"
+    with GitHost(tmp_path) as host:
+        host.commit({"hello.yaml": job, "hello.sh": script})
+        cluster.cli("jobs", "sources", "add", "ops/git", host.url)
+        assert cluster.cli("jobs", "run", "ops/hello", "--wait") == "written"
+        cluster.cli("delete", "namespace", "ops")
+        assert "does not exist" in cluster.cli(
+            "jobs", "sources", "add", "ops/git", host.url, is_ok=False
+        )
+    for command in ("list", "sources list"):
+        assert cluster.cli("jobs", *command.split(), "-n", "ops", "-o", "name") == ""

@@ -12,11 +12,13 @@ from playwright.sync_api import expect
 from tests.support.browser import accessibility_problems, browser
 from tests.support.cli import Cli
 from tests.support.jobs.executor_process import ExecutorProcess
+from tests.support.jobs.git_host import GitHost
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
+    from pathlib import Path
 
     from playwright.sync_api import Browser, Page, Response
 
@@ -120,6 +122,7 @@ class Teams:
 def teams(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Teams]:
     directory = tmp_path_factory.mktemp("server")
     with Orchestrator(directory) as server:
+        server.environment["DECUBE_JOBS_GIT_ALLOWED_NETWORKS"] = "127.0.0.1/32"
         server.ensure_started()
         teams = Teams(server)
         for namespace in ("shop", "bank"):
@@ -331,3 +334,21 @@ def test_a_run_that_timed_out_shows_which_of_hundreds_of_items_ran(
     open_link(page, "table-299")
     page.get_by_text("There is no log of dump for table-299").wait_for()
     assert accessibility_problems(page) == []
+
+
+def test_a_source_shows_its_commit_and_why_a_sync_failed(
+    teams: Teams, sign_in: SignIn, tmp_path: Path
+) -> None:
+    with GitHost(tmp_path) as host:
+        commit = host.commit({"hello.yaml": "name: hello\ncommand: [echo]"})
+        teams.decube("jobs", "sources", "add", "shop/ops", host.url)
+        page = sign_in("ed", "jobs")
+        sources = page.get_by_role("region", name="Sources")
+        expect(sources).to_contain_text(commit[:12], timeout=WAIT_MS)
+        host.commit({"<img src=x>.yaml": "name: ["})
+        sources.get_by_role("button", name="Sync").click()
+        expect(sources).to_contain_text("<img src=x>.yaml is neither YAML", timeout=WAIT_MS)
+        assert accessibility_problems(page) == []
+        page.get_by_role("link", name="shop/hello").click()
+        expect(page.get_by_text(f"shop/ops: hello.yaml of commit {commit[:12]}")).to_be_visible()
+        teams.decube("jobs", "sources", "remove", "shop/ops", "--delete-jobs")

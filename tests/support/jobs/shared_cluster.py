@@ -78,6 +78,7 @@ def shared_cluster(directory: Path) -> Iterator[SharedCluster]:
     """Start the server, and end it and all executors with the context."""
     with ExitStack() as stack:
         node = stack.enter_context(Orchestrator(directory))
+        node.environment["DECUBE_JOBS_GIT_ALLOWED_NETWORKS"] = "127.0.0.1/32"
         node.ensure_started()
         # Not below /tmp, which the jobs of teams do not see anyway.
         parent = "/run" if Path("/run").stat().st_uid == directory.stat().st_uid else None

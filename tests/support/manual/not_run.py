@@ -60,6 +60,7 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
     "job-choices.md": {
         "": "it needs a team and executors; see tests/integration/jobs/test_choices.py"
     },
+    "jobs-from-git.md": {"": "it needs a Git host; see tests/integration/jobs/test_sources.py"},
     "job-teams.md": {"": "it needs several users; see tests/integration/jobs/test_namespaces.py"},
     "install.md": {"sudo sh install.sh": _SIGNED},
     "export.md": {"": "it needs two clusters; see tests/integration/transfer/test_kubernetes.py"},

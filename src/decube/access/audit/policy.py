@@ -69,6 +69,7 @@ _SECRET_CONTENT: Final = frozenset(
         # Servers send the whole store to their standbys, with a secret of their own.
         (PUBLIC.group, PUBLIC.resource),
         (GROUP, "jobs/secrets"),
+        (GROUP, "jobsources"),
         (GROUP, "sharedsecrets"),
         (GROUP, "keys"),
         # A run can have secret parameters, which schedules store and executors receive.

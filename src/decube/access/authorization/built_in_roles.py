@@ -46,6 +46,7 @@ def _rule(verbs: tuple[str, ...], groups: str | tuple[str, ...], *resources: str
 _DECUBE_VIEW: Final = (
     _rule(READ, DECUBE, "clusters", "executors", "jobs", "leases", "replication", "runs"),
     _rule(READ, DECUBE, "runs/files", "runs/log", "schedules", "snapshots", "triggers"),
+    _rule(READ, DECUBE, "jobsources"),
     _rule(("get",), DECUBE, "metrics", "nodeinfo"),
     # In Kubernetes, metrics-server adds these to `view`.
     _rule(READ, "metrics.k8s.io", "nodes", "pods"),
@@ -53,11 +54,12 @@ _DECUBE_VIEW: Final = (
 _DECUBE_EDIT: Final = (
     _rule(WRITE, DECUBE, "leases", "runs", "schedules", "triggers"),
     _rule(("create",), DECUBE, "runs/approve", "runs/files", "runs/reject"),
-    _rule(("create",), DECUBE, "snapshots"),
+    _rule(("create",), DECUBE, "jobsources/sync", "snapshots"),
     _rule(("get",), DECUBE, "snapshots/verify"),
 )
 _DECUBE_ADMIN: Final = (
     _rule(WRITE, DECUBE, "clusters", "executors", "jobs", "replication", "snapshots"),
+    _rule(WRITE, DECUBE, "jobsources"),
     _rule((*READ, *WRITE), DECUBE, "jobs/secrets", "sharedsecrets"),
     _rule(("get",), DECUBE, "vaultsecrets"),
     _rule(("create",), DECUBE, "snapshots/restore"),

@@ -35,6 +35,7 @@ _COMMANDS: Final = {
         "secrets": "secrets",
         "shared-secrets": "shared_secrets",
         "oidc-token": "oidc_token:oidc_token",
+        "sources": "sources",
     },
     "Compatibility": {
         "execute": "execute:execute",

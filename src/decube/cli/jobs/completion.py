@@ -8,7 +8,7 @@ from urllib.parse import quote
 
 from decube.client.local_token import with_local_token
 from decube.client.rest import RestClient
-from decube.client.routes import JOBS, RUNS, SCHEDULES, SHARED_SECRETS, TRIGGERS
+from decube.client.routes import JOB_SOURCES, JOBS, RUNS, SCHEDULES, SHARED_SECRETS, TRIGGERS
 from decube.kit.errors import Denied, Invalid
 from decube.model.names import ALL_NAMESPACES
 from decube.model.qualified_names import namespace_of, qualify, short_name
@@ -41,6 +41,8 @@ ARGUMENTS: Final = {
     "schedule create": "new job parameter...",
     "schedule remove": "schedule...",
     **{f"schedule {verb}": "schedule" for verb in ("describe", "pause", "resume", "trigger")},
+    **{f"sources {verb}": "source" for verb in ("show", "sync", "update")},
+    "sources remove": "source...",
     "triggers create": "new job parameter...",
     "triggers update": "trigger job parameter...",
     "triggers remove": "trigger...",
@@ -100,6 +102,7 @@ class _Sources:
             "job": lambda: self._names(JOBS, "description"),
             "schedule": lambda: self._names(SCHEDULES, "job"),
             "trigger": lambda: self._names(TRIGGERS, "job"),
+            "source": lambda: self._names(JOB_SOURCES, "url"),
             "shared": lambda: self._names(SHARED_SECRETS, "updated_at"),
             "run": self._runs,
             "parameter": lambda: self._parameters(self._variables("args")),

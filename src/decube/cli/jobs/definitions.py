@@ -42,7 +42,7 @@ from decube.model.qualified_names import beside, namespace_of
 _STEP_COLUMNS: Final = Columns(("Step", "Needs", "When", "Does"), required=3, free_text="Does")
 _NOT_IN_DETAILS: Final = (
     *("name", "namespace", "description", "image_name", "command", "env_vars", "steps"),
-    *("created_at", "updated_at", "resource_version", "uid", "generation"),
+    *("created_at", "updated_at", "resource_version", "uid", "generation", "origin"),
 )
 
 
@@ -269,6 +269,7 @@ def _escape_multiline_text(text: str) -> str:
 def _job_detail_fields(job: Object) -> Iterator[tuple[str, str]]:
     """Yield the title and text of each setting that has a value, also those of a newer server."""
     settings = {
+        "source": _describe_origin(job["origin"]) if "origin" in job else "",
         "image": job["image_name"],
         "command": shlex.join(job["command"]),
         "secrets": [*map(_describe_secret, job["env_vars"].get("secrets") or ())],
@@ -294,6 +295,12 @@ def _describe_secret(secret: Object) -> str:
     if vault := secret.get("vault"):
         notes.append(f"{vault['key']} of Vault's {vault['path']}")
     return f"{secret['name']} ({'; '.join(notes)})" if notes else str(secret["name"])
+
+
+def _describe_origin(origin: Object) -> str:
+    states = {"left": "; no longer in the repository", "released": "; the source was removed"}
+    state = states.get(origin.get("state", ""), "")
+    return f"{origin['source']}, {origin['file']} of commit {origin['commit']}{state}"
 
 
 def _step_row(step: Object) -> tuple[str, str, str, str]:

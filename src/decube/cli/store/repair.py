@@ -55,7 +55,10 @@ _DECODERS: Final[dict[bytes, msgspec.json.Decoder[Any]]] = {
     **dict.fromkeys(
         (
             _KUBERNETES,
-            *(f"{ROOT}{kind}/".encode() for kind in ("pods", "job-secrets", "shared-secrets")),
+            *(
+                f"{ROOT}{kind}/".encode()
+                for kind in ("pods", "job-secrets", "job-sources", "shared-secrets")
+            ),
         ),
         msgspec.json.Decoder(dict[str, msgspec.Raw]),
     ),

@@ -108,6 +108,35 @@ class VaultSettings(Section, frozen=True, kw_only=True):
     ] = ()
 
 
+class GitSettings(Section, frozen=True, kw_only=True):
+    """How the leader fetches the Git repositories that jobs come from."""
+
+    allowed_networks: Annotated[
+        tuple[str, ...],
+        string_setting(
+            "Networks in which a repository may be although they are loopback, link-local or "
+            "otherwise special, like `127.0.0.0/8`.",
+            parsers.read_network,
+        ),
+    ] = ()
+    use_proxy: Annotated[
+        bool,
+        Meta(
+            description="Whether fetches over HTTP(S) follow `HTTPS_PROXY`, `HTTP_PROXY` and "
+            "`NO_PROXY`. The proxy resolves their names, so it must deny special addresses."
+        ),
+    ] = False
+    timeout: Annotated[Duration, Meta(description="Time limit of one fetch.")] = parse_duration(
+        "1m"
+    )
+    fetch_max_bytes: Annotated[
+        int,
+        integer_setting(
+            "Size limit of one download, in bytes. It is a whole commit without its history."
+        ),
+    ] = 100 << 20
+
+
 class JobsSettings(Section, frozen=True, kw_only=True):
     """Jobs: published commands and images that users run."""
 
@@ -185,3 +214,4 @@ class JobsSettings(Section, frozen=True, kw_only=True):
     ] = "https://decube.internal/oidc"
     notifications: NotificationSettings = NotificationSettings()
     vault: VaultSettings = VaultSettings()
+    git: GitSettings = GitSettings()

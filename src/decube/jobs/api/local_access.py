@@ -76,8 +76,12 @@ class LocalAccess:
 
     def authorize_runs(self, user: User, job: str) -> None:
         """Check that a user may run a job, for what acts on their behalf. Raises `Denied`."""
+        self.authorize(user, Permission("create", "runs"), job)
+
+    def authorize(self, user: User, permission: Permission, name: str) -> None:
+        """Check a permission of a user for a qualified name, outside of a request."""
         if self._guard.is_on:
-            action = Attributes(Permission("create", "runs"), namespace_of(job), short_name(job))
+            action = Attributes(permission, namespace_of(name), short_name(name))
             self._guard.check(user, action)
         else:
             self._deny_if_server_exposed()

@@ -19,6 +19,7 @@ from decube.jobs.file_names import file_name_error
 from decube.jobs.namespaces import namespace_of
 from decube.jobs.runs.states import StaleAttempt, can_be_adopted, is_dispatched
 from decube.jobs.runs.storage import RunUpdate
+from decube.jobs.scripts import scripts_key
 from decube.jobs.types import (
     FILES_MAX,
     OUTPUT_NAME,
@@ -30,6 +31,7 @@ from decube.jobs.types import (
 )
 from decube.kit.errors import DecubeError, Invalid, NotFound
 from decube.model.names import quoted, validate_namespace
+from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
@@ -46,10 +48,14 @@ _log = structlog.get_logger("decube.jobs.files")
 
 
 class RunFile(NamedTuple):
-    """A file, and the id of the run that produced it, or the folder of an upload."""
+    """A file, and the id of the run that produced it, or the folder of an upload.
+
+    The scripts of a run come from the store, with their `content`.
+    """
 
     run: str
     file: StoredFile
+    content: bytes | None = None
 
 
 class ArtifactService:
@@ -159,6 +165,8 @@ class ArtifactService:
 
     def read(self, entry: RunFile, start: int, end: int) -> AsyncIterator[bytes]:
         """Yield a byte range of a file. Raises like `FileStorage.read`."""
+        if entry.content is not None:
+            return _as_chunks(entry.content[start:end])
         return self._files.read(entry.run, entry.file.sha256, start, end)
 
     async def find_input(
@@ -172,6 +180,11 @@ class ArtifactService:
         for entry in run.spec.inputs:
             if entry.file.sha256 == sha256:
                 return RunFile(entry.run, entry.file)
+        if (origin := run.spec.origin) and origin.scripts and origin.scripts.sha256 == sha256:
+            read = RangeRequest(range=KeyRange(scripts_key(run.spec.job, sha256)))
+            if rows := (await self._runs.store.range(read)).kvs:
+                return RunFile("", origin.scripts, rows[0].value)
+            raise NotFound(f"the scripts of commit {origin.commit} are not stored any more")
         raise NotFound(f"run {run_id} has no input {quoted(sha256)}")
 
     async def store_result(
@@ -237,6 +250,10 @@ class ArtifactService:
 
         variables = await self._environment(run)
         return mask_values(outputs, [variables.get(name, "") for name in run.spec.secret_names])
+
+
+async def _as_chunks(content: bytes) -> AsyncIterator[bytes]:
+    yield content
 
 
 def _with_artifacts(run: Run, reported: Artifacts, outputs: dict[str, str]) -> Run:

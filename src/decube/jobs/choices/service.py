@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from copy import copy
 from typing import TYPE_CHECKING, NamedTuple
 
 from decube.jobs.choices.machines import MachineChooser, involves_machine_choice
@@ -48,6 +49,12 @@ class ChoiceService:
         if run.machines == NO_CHOICE and not involves_machine_choice(job.spec, run.step_jobs):
             return run
         return (await self._chooser(job, run.step_jobs)).apply(run)
+
+    def with_jobs(self, get_job: Callable[[str], Awaitable[Job]]) -> ChoiceService:
+        """Return a service that reads other definitions, such as those of a staged commit."""
+        other = copy(self)
+        other._get_job = get_job  # noqa: SLF001 - its own class
+        return other
 
     async def admit_stored(
         self, name: str, arguments: Mapping[str, str], choice: MachineChoice

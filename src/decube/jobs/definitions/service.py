@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from copy import copy
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -13,6 +14,7 @@ from decube.jobs.admission import AdmittedObjects, NamespaceAdmission
 from decube.jobs.definitions.account_policy import AccountPolicy
 from decube.jobs.definitions.choice_rules import validate_choice_rules, with_publisher
 from decube.jobs.definitions.listing import list_query
+from decube.jobs.definitions.managed import managed_error
 from decube.jobs.definitions.secrets import JOB_SECRETS
 from decube.jobs.definitions.service_accounts import validate_accounts
 from decube.jobs.definitions.step_jobs import read_step_jobs
@@ -43,8 +45,10 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterable
 
     from decube.access.users import User
+    from decube.jobs.types import Origin
     from decube.objects.codec import UnreadableRows
     from decube.objects.pagination import Page
+    from decube.objects.staging import StagedWrites
     from decube.store.protocol import Store
 
 JOBS: Final = Kind(
@@ -56,7 +60,7 @@ JOBS: Final = Kind(
     check_name=validate_qualified_job_name,
     fields={"namespace": namespace_of_object},
     namespace_of=namespace_of_object,
-    needs_newer_release=lambda job: needs_newer_release(job.spec),
+    needs_newer_release=lambda job: needs_newer_release(job.spec) or job.origin is not None,
 )
 _NO_NAMESPACE: Final = Namespace("")
 _PAGE_JOBS: Final = 100
@@ -86,11 +90,30 @@ class DefinitionService:
     ) -> None:
         self.authorize_sources: Callable[[Job, User], None] | None = None
         self._store = store
+        self._source = ""
         self._objects = AdmittedObjects(store, JOBS, unreadable, clock=clock, ids=ids)
         self._objects.admission = self._admission = admission
         self._secrets = Objects(store, JOB_SECRETS, unreadable, clock=clock, ids=ids)
         self.accounts = AccountPolicy(OpenGuard(), RunTokenHooks())
         self.authorize_choices: Callable[[User | None, str, JobSpec], None] = _allow
+
+    def for_source(self, source: str, stage: StagedWrites) -> DefinitionService:
+        """Return the service through which a source stages the changes of a commit."""
+        staged = copy(self)
+        staged._source = source  # noqa: SLF001 - its own class
+        staged._objects = self._objects.staged_in(stage)  # noqa: SLF001
+        staged._secrets = self._secrets.staged_in(stage)  # noqa: SLF001
+        return staged
+
+    async def set_origin(
+        self, name: str, origin: Origin, *, expected: ResourceVersion | None = None
+    ) -> None:
+        """Record where a job comes from. Raises `NotFound`, `Conflict` and `Corrupt`."""
+
+        def change(job: Job) -> Job:
+            return job if job.origin == origin else msgspec.structs.replace(job, origin=origin)
+
+        await self._objects.update(_NO_NAMESPACE, name, change, expected=expected)
 
     async def create(
         self, name: str, spec: JobSpec, labels: dict[str, str], *, author: User | None = None
@@ -157,6 +180,7 @@ class DefinitionService:
         await self._validate(Job(ObjectMeta(name=Name(name), labels=labels), spec), author)
 
         def change(job: Job) -> Job:
+            self._reject_managed(job)
             self.accounts.authorize_replacement(author, name, job.spec)
             return _with_definition(job, spec, labels, author)
 
@@ -190,6 +214,7 @@ class DefinitionService:
         job = await self.get(name)
         if expected is not None and expected != job.metadata.resource_version:
             raise Conflict(f"job {name} is not at resource version {resource_version}")
+        self._reject_managed(job)
         self.accounts.authorize_replacement(author, name, job.spec)
         return _with_definition(job, spec, labels, author)
 
@@ -200,7 +225,9 @@ class DefinitionService:
         """
         expected = parse_resource_version(resource_version) if resource_version else None
         secrets_version = await self._secrets_resource_version(name)
-        is_deleted = await self._objects.delete(_NO_NAMESPACE, name, expected=expected)
+        is_deleted = await self._objects.delete(
+            _NO_NAMESPACE, name, expected=expected, check=self._reject_managed
+        )
         if is_deleted and secrets_version is not None:
             # A conflict means that they belong to a new job of the same name by now.
             with suppress(Conflict):
@@ -240,6 +267,11 @@ class DefinitionService:
         jobs = await read_step_jobs(name, spec, self.get) if spec.steps else {}
         self.accounts.authorize_change(author, name, spec, jobs)
 
+    def _reject_managed(self, job: Job) -> None:
+        origin = job.origin
+        if origin is not None and origin.state == "managed" and origin.source != self._source:
+            raise managed_error(f"job {job.metadata.name}", origin.source, origin.file)
+
     async def _secrets_resource_version(self, name: str) -> ResourceVersion | None:
         try:
             secrets = await self._secrets.get(_NO_NAMESPACE, name)
@@ -251,4 +283,4 @@ class DefinitionService:
 def _with_definition(job: Job, spec: JobSpec, labels: dict[str, str], author: User | None) -> Job:
     annotations = with_publisher(job.metadata.annotations, spec, author)
     metadata = msgspec.structs.replace(job.metadata, labels=labels, annotations=annotations)
-    return msgspec.structs.replace(job, metadata=metadata, spec=spec)
+    return msgspec.structs.replace(job, metadata=metadata, spec=spec, origin=None)

@@ -92,7 +92,7 @@ class _StepJobReader:
                 job = await self._get(name)
             except NotFound as error:
                 raise Invalid(f"job {name} does not exist: publish it", field="job") from error
-            self.jobs[name] = StepJob(job.spec, job.metadata.labels)
+            self.jobs[name] = StepJob(job.spec, job.metadata.labels, job.origin)
         return self.jobs[name].spec
 
 

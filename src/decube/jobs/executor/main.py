@@ -33,6 +33,7 @@ from decube.jobs.protocol import (
     IDENTITY_FEATURE,
     ISOLATION_FEATURE,
     OUTPUTS_FEATURE,
+    SCRIPTS_FEATURE,
     SECRET_FILES_FEATURE,
 )
 from decube.kit import logging
@@ -52,7 +53,7 @@ if TYPE_CHECKING:
 
 _SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
 _KUBERNETES_FEATURES: Final = (OUTPUTS_FEATURE, SECRET_FILES_FEATURE, IDENTITY_FEATURE)
-_ALL_FEATURES: Final = (*_KUBERNETES_FEATURES, FILES_FEATURE)
+_ALL_FEATURES: Final = (*_KUBERNETES_FEATURES, FILES_FEATURE, SCRIPTS_FEATURE)
 _JOBS_WITH_DEFAULT_FILES_MAX: Final = 200
 """These fit into 1,024 open files. Jobs inherit a higher limit, which `select` cannot handle."""
 _log = structlog.get_logger("decube.executor")

@@ -124,7 +124,7 @@ class WebhookClient:
 
     async def _resolve_allowed(self, blocked: list[str], host: str, port: int) -> Sequence[str]:
         addresses = []
-        for address in _numeric_addresses(host) or await self._dialer.resolve(host, port):
+        for address in numeric_addresses(host) or await self._dialer.resolve(host, port):
             if reason := denial_reason(read_address(address), self._allowed):
                 blocked.append(f"{address} is {reason}")
             else:
@@ -137,7 +137,7 @@ class WebhookClient:
         return "; jobs.notifications.use_proxy sends it through this machine's proxy"
 
 
-def _numeric_addresses(host: str) -> list[str]:
+def numeric_addresses(host: str) -> list[str]:
     """Return the address if the host is one, also in a spelling like `0x7f.1` that proxies read."""
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)

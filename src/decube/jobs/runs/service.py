@@ -267,7 +267,8 @@ class RunService:
             retry_of=request.retry_of,
             inputs=inputs,
             machines=request.machines,
-            features=required_features(job.spec, inputs, job.spec.env_vars.secrets),
+            features=required_features(job.spec, inputs, job.spec.env_vars.secrets, job.origin),
+            origin=job.origin,
             log_groups=job.spec.log_groups,
         )
         if job.spec.steps:
@@ -417,7 +418,8 @@ def as_workflow(spec: RunSpec, workflow: JobSpec, jobs: dict[str, StepJob]) -> R
         step_jobs=jobs,
         parameter_types=parameter_types_of(workflow),
         workflow_timeout_seconds=workflow.workflow_timeout_seconds,
-        needs_newer_release=needs_newer_release(workflow, *(job.spec for job in jobs.values())),
+        needs_newer_release=needs_newer_release(workflow, *(job.spec for job in jobs.values()))
+        or any(job.origin for job in jobs.values()),
     )
 
 

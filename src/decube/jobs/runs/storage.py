@@ -67,7 +67,7 @@ def _namespace_of_run(run: Run) -> Namespace:
 
 def _needs_newer_release(run: Run) -> bool:
     return run.spec.needs_newer_release or bool(
-        run.spec.task.service_account or run.spec.secret_options
+        run.spec.task.service_account or run.spec.secret_options or run.spec.origin
     )
 
 

@@ -12,6 +12,7 @@ from decube.jobs.types import (
     InputFile,
     MachineChoice,
     Notification,
+    Origin,
     ParameterType,
     SecretName,
     Step,
@@ -146,7 +147,8 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     `job`, `schedule` and `trigger` are qualified names, and the run is in the namespace of `job`.
     `secret_options` declares those of `secret_names` that are files or have a source.
     With `log_groups`, only their members may read its log. `namespace_uid` is that of the
-    Namespace, if there is such an object.
+    Namespace, if there is such an object. `origin` is that of the job's definition when the run, or
+    its outermost workflow, was queued.
 
     In the store, `revision` takes the place of a long command and of the steps; see `revisions`.
 
@@ -202,6 +204,7 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     approvers: tuple[str, ...] = ()
     revision: str = ""
     log_groups: tuple[str, ...] = ()
+    origin: Origin | None = None
     namespace_uid: str = ""
 
     @property

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from copy import copy
 from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
@@ -12,6 +13,7 @@ from msgspec.structs import replace
 
 from decube.jobs.definitions.choice_rules import AdmitChoices, admit_any
 from decube.jobs.definitions.listing import list_query
+from decube.jobs.definitions.managed import managed_error
 from decube.jobs.namespaces import GLOBAL, beside
 from decube.jobs.schedules.recurrence import cron_step_warnings, parse_date, parse_zone
 from decube.jobs.schedules.types import (
@@ -39,6 +41,7 @@ if TYPE_CHECKING:
     from decube.model.names import Name
     from decube.objects.objects import Objects
     from decube.objects.pagination import Page
+    from decube.objects.staging import StagedWrites
 
 _WARNINGS_MAX: Final = 20
 _SCHEDULES_PER_YIELD: Final = 10
@@ -90,6 +93,25 @@ class ScheduleService:
         self._launcher = launcher
         self._clock = clock
         self.admit_choices: AdmitChoices = admit_any
+        self._source = ""
+
+    def for_source(self, source: str, stage: StagedWrites, runs: RunSubmitter) -> ScheduleService:
+        """Return the service through which a source stages the changes of a commit."""
+        staged = copy(self)
+        staged._source, staged._runs = source, runs  # noqa: SLF001 - its own class
+        staged._objects = self._objects.staged_in(stage)  # noqa: SLF001
+        return staged
+
+    async def disown(self, name: str, *, is_released: bool) -> None:
+        """Let users change a schedule that has left its repository, or whose source is removed."""
+
+        def change(current: Schedule) -> Schedule:
+            source = "" if is_released else current.spec.source
+            return replace(
+                current, spec=replace(current.spec, source=source, has_left=bool(source))
+            )
+
+        await self._objects.update("", name, change)
 
     async def create(
         self,
@@ -153,7 +175,7 @@ class ScheduleService:
 
     async def delete(self, name: str) -> bool:
         """Delete a schedule; its runs stay. Return whether it existed."""
-        return await self._objects.delete("", name)
+        return await self._objects.delete("", name, check=self._reject_managed)
 
     async def trigger(self, name: str, user: User) -> Name:
         """Launch a run of a schedule now, even if it is paused, and return the run's id.
@@ -219,8 +241,11 @@ class ScheduleService:
             await self.admit_choices(spec.job, admitted.plain, spec.machines)
 
         def apply(current: Schedule) -> Schedule:
+            self._reject_managed(current)
             changed = replace(
                 change.applied_to(current.spec),
+                source=self._source,
+                has_left=False,
                 user=user.name,
                 groups=user.groups,
                 earlier_users=tuple(name for name in current.spec.authors if name != user.name),
@@ -230,6 +255,10 @@ class ScheduleService:
             return self._with_spec_effective_now(current, changed)
 
         return apply
+
+    def _reject_managed(self, schedule: Schedule) -> None:
+        if schedule.spec.manager not in ("", self._source):
+            raise managed_error(f"schedule {schedule.metadata.name}", schedule.spec.source)
 
     def _with_spec_effective_now(self, schedule: Schedule, spec: ScheduleSpec) -> Schedule:
         # The clock of the server that started the last run can be a little ahead of this one.

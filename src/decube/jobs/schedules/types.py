@@ -45,7 +45,8 @@ class ScheduleSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     only the latest missed time is launched, and only if it is at most `catch_up_seconds` old. Runs
     belong to `user`, who last changed the schedule, with the `groups` that the user had then.
     `earlier_users` changed it before, and count as requesters of its runs. `notify` adds receivers
-    to the job's.
+    to the job's. Users can only pause, resume and trigger a schedule from a `source`, until it
+    `has_left` the repository.
     """
 
     job: str = ""
@@ -61,6 +62,13 @@ class ScheduleSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     groups: tuple[str, ...] = ()
     notify: tuple[Notification, ...] = ()
     earlier_users: tuple[str, ...] = ()
+    source: str = ""
+    has_left: bool = False
+
+    @property
+    def manager(self) -> str:
+        """The source that manages it, or ""."""
+        return "" if self.has_left else self.source
 
     @property
     def authors(self) -> tuple[str, ...]:

@@ -9,15 +9,18 @@ from decube.jobs.definitions.secrets import JOB_SECRETS
 from decube.jobs.definitions.service import JOBS
 from decube.jobs.notifications.failures import FAILURES_PREFIX
 from decube.jobs.schedules.types import SCHEDULES
+from decube.jobs.scripts import SCRIPTS_PREFIX
+from decube.jobs.sources.types import SOURCES
 from decube.jobs.triggers.types import DELIVERIES_PREFIX, TRIGGERS
 from decube.store.types import KeyRange
 
-_KINDS: Final = (SCHEDULES, TRIGGERS, JOBS, JOB_SECRETS, SHARED_SECRETS)
+_KINDS: Final = (SOURCES, SCHEDULES, TRIGGERS, JOBS, JOB_SECRETS, SHARED_SECRETS)
 
 
 def definition_ranges(namespace: str) -> list[KeyRange]:
-    """Return the keys of a namespace's jobs, secrets, schedules and triggers."""
-    return [KeyRange.prefix(f"{kind.root}{namespace}/".encode()) for kind in _KINDS]
+    """Return the keys of a namespace's sources, jobs, scripts, secrets, schedules and triggers."""
+    roots = (*(kind.root for kind in _KINDS), SCRIPTS_PREFIX.decode())
+    return [KeyRange.prefix(f"{root}{namespace}/".encode()) for root in roots]
 
 
 def record_ranges(namespace: str) -> list[KeyRange]:

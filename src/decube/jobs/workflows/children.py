@@ -59,6 +59,7 @@ def build_child(
         parent=parent.metadata.name,
         step=step.name,
         is_inline=not step.job,
+        origin=workflow.step_jobs[step.job].origin if step.job else workflow.origin,
         log_groups=workflow.log_groups,
         approvers=_approvers_of(workflow, step, statuses),
         namespace_uid=workflow.namespace_uid,
@@ -75,7 +76,8 @@ def build_child(
         )
     if not spec.is_workflow:
         spec = replace(
-            spec, features=required_features(spec.task, spec.inputs, spec.secret_options)
+            spec,
+            features=required_features(spec.task, spec.inputs, spec.secret_options, spec.origin),
         )
     labels = workflow.step_jobs[step.job].labels if step.job else parent.metadata.labels
     return Run(replace(metadata, namespace=parent.metadata.namespace, labels=labels), spec)

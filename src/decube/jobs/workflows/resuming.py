@@ -33,14 +33,14 @@ from decube.model.names import quoted
 from decube.model.timestamps import rfc3339_micro
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Collection, Mapping
     from datetime import datetime
 
     from decube.jobs.runs.types import Run, RunSpec
-    from decube.jobs.types import Step
+    from decube.jobs.types import Origin, Step, StepJob
 
 _APPROVED_FIELDS: Final = (
-    *("steps", "step_jobs", "task", "arguments", "inputs"),
+    *("steps", "task", "arguments", "inputs"),
     *("secret_names", "secret_options", "machine_labels"),
 )
 
@@ -114,7 +114,7 @@ class _Resumption:
         old, new = self._earlier.spec, self._spec
         if step.name in self._decisions:
             # The approver has agreed to what follows, too.
-            return all(getattr(old, field) == getattr(new, field) for field in _APPROVED_FIELDS)
+            return _approved_in(old) == _approved_in(new)
         return step in old.steps and _meaning_of(step, old) == _meaning_of(step, new)
 
     def _is_done(self, step: Step) -> bool:
@@ -235,10 +235,25 @@ def _was_vetoed(run: Run) -> bool:
     return any(entry.state == "CANCELLED" for step in run.status.steps for entry in step.runs)
 
 
+def _approved_in(spec: RunSpec) -> object:
+    fields = [getattr(spec, field) for field in _APPROVED_FIELDS]
+    return fields, _without_commits(spec.step_jobs), _scripts_of(spec.origin)
+
+
+def _without_commits(jobs: Mapping[str, StepJob]) -> object:
+    """Return what jobs execute. A commit changes that only through definitions and scripts."""
+    return {name: (job.spec, job.labels, _scripts_of(job.origin)) for name, job in jobs.items()}
+
+
+def _scripts_of(origin: Origin | None) -> object:
+    return origin and origin.scripts
+
+
 def _meaning_of(step: Step, spec: RunSpec) -> object:
     """Return what the rest of a workflow's definition adds to a step."""
     return (
         task_of_step(step, spec.task, spec.step_jobs),
-        jobs_named_by((step,), spec.step_jobs),
+        _without_commits(jobs_named_by((step,), spec.step_jobs)),
+        None if step.job else _scripts_of(spec.origin),
         used_products(step.name, spec.steps),
     )

@@ -34,7 +34,12 @@ BATCH_KEYS_MAX: Final = 127
 BATCH_BYTES_MAX: Final = 1024 * 1024
 AT_ONCE: Final = 16
 _KEYS_OF_JOBS: Final = (*JOB_PREFIXES, *JOB_REMNANT_PREFIXES)
-_DEFINITIONS: Final = (b"/decube/jobs/", b"/decube/job-secrets/", b"/decube/shared-secrets/")
+_DEFINITIONS: Final = (
+    b"/decube/jobs/",
+    b"/decube/job-scripts/",
+    b"/decube/job-secrets/",
+    b"/decube/shared-secrets/",
+)
 """A migration of only these starts nothing, so its target continues with its own jobs."""
 
 

@@ -27,6 +27,7 @@ from decube.jobs.types import (
     KubernetesKey,
     MachineRules,
     Notification,
+    Origin,
     Parameter,
     Retries,
     SecretName,
@@ -160,7 +161,7 @@ class JobBody(JobSpec, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The request body that creates or replaces a job. Absent fields get their defaults.
 
     In an update, `name` must be absent or match the URL, and `resource_version` is a precondition.
-    `namespace` must be absent or match that of the query. The last four fields are set by the
+    `namespace` must be absent or match that of the query. The last five fields are set by the
     server, and ignored here.
     """
 
@@ -177,6 +178,7 @@ class JobBody(JobSpec, frozen=True, kw_only=True, forbid_unknown_fields=True):
     updated_at: str | UnsetType = UNSET
     uid: str | UnsetType = UNSET
     generation: int | UnsetType = UNSET
+    origin: Origin | UnsetType = UNSET
 
     def qualified_name(self, namespace: str) -> str:
         """Return the job's name in the namespace of a request. Raises `Invalid`."""
@@ -207,6 +209,7 @@ class JobView(JobSpec, frozen=True, kw_only=True, omit_defaults=False):
     resource_version: str
     uid: str
     generation: int
+    origin: Origin | UnsetType = UNSET
 
 
 class JobStored(msgspec.Struct, frozen=True):
@@ -262,6 +265,7 @@ def job_view_of(job: Job) -> JobView:
         resource_version=str(metadata.resource_version),
         uid=metadata.uid,
         generation=metadata.generation,
+        origin=job.origin or UNSET,
     )
 
 

@@ -95,6 +95,7 @@ class RunView(msgspec.Struct, frozen=True, kw_only=True):
 
     `awaiting_approval` names the steps on which somebody can decide now. A workflow with a time
     limit has a `deadline` once it has started. `machines` are those that were chosen at its start.
+    A run of a job from Git has its `source` and `commit`.
     """
 
     id: str
@@ -125,6 +126,8 @@ class RunView(msgspec.Struct, frozen=True, kw_only=True):
     step: str
     awaiting_approval: list[str]
     deadline: str
+    source: str | UnsetType = UNSET
+    commit: str | UnsetType = UNSET
     namespace: str | UnsetType = UNSET
     machines: MachineChoice | UnsetType = UNSET
 
@@ -183,6 +186,8 @@ def run_view_of(run: Run) -> RunView:
         deadline=deadline_of_run(run) if spec.is_workflow else "",
         namespace=namespace_of(spec.job) or UNSET,
         machines=choice_view_of(spec.chosen_machines),
+        source=spec.origin.source if spec.origin else UNSET,
+        commit=spec.origin.commit if spec.origin else UNSET,
     )
 
 

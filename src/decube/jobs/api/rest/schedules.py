@@ -61,6 +61,7 @@ class ScheduleView(msgspec.Struct, frozen=True, kw_only=True):
 
     `skipped_count` counts the times that `overlap` skipped while an earlier run was executing.
     `missed_count` counts all other times without a run; these are failed runs in the history.
+    A schedule from Git has the `source` that manages it.
     """
 
     name: str
@@ -86,6 +87,7 @@ class ScheduleView(msgspec.Struct, frozen=True, kw_only=True):
     resource_version: str
     namespace: str | UnsetType = UNSET
     machines: MachineChoice | UnsetType = UNSET
+    source: str | UnsetType = UNSET
 
 
 class ScheduleFound(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -126,6 +128,7 @@ def schedule_view_of(schedule: Schedule, upcoming: list[str]) -> ScheduleView:
     return ScheduleView(
         name=meta.name,
         namespace=namespace_of(meta.name) or UNSET,
+        source=spec.manager or UNSET,
         job=spec.job,
         cron=spec.cron,
         time_zone=spec.time_zone,

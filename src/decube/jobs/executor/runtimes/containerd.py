@@ -148,6 +148,7 @@ class ContainerdPod:
             image=request["image"],
             log_name=_LOG,
             command=tuple(request["command"]),
+            working_directory=request.get("directory", ""),
             environment=secret_files.pod_environment(request),
             mounts=((mount,) if exchange.is_dir() else ()) + await self._mount_secret_files(),
             resources=Resources(memory_bytes=request["memory_bytes"], cpus=request["cpus"]),

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 EXCHANGE: Final = "exchange"
 """The directory next to a job's working directory that has its inputs, outputs and results."""
-INPUTS, OUTPUTS, RESULTS = "inputs", "outputs", "results"
+INPUTS, OUTPUTS, RESULTS, SCRIPTS = "inputs", "outputs", "results", "scripts"
 POD_EXCHANGE_PATH: Final = "/run/decube-job"
 """Where a job in a pod sees that directory."""
 

@@ -26,6 +26,7 @@ from decube.jobs.executor.runtimes.interface import RuntimeEvents, attempt_key, 
 from decube.jobs.executor.supervisor.protocol import MessageDecoder, encode_messages
 from decube.jobs.executor.supervisor.spawn import PATH_DEFAULT, JobUser
 from decube.jobs.namespaces import namespace_of
+from decube.jobs.scripts import SCRIPTS_VARIABLE
 from decube.kit.backoff import Backoff
 from decube.kit.errors import DecubeError, Internal, Unavailable, system_reason
 from decube.kit.net.unix_sockets import bind_private_socket, short_socket_path
@@ -203,6 +204,8 @@ class SupervisedRuntime:
             "cpus": task.cpus,
             "secret_files": list(assignment.secret_files),
         }
+        if assignment.scripts and task.command:  # an entry point expects its image's directory
+            request["directory"] = assignment.environment[SCRIPTS_VARIABLE]
         if namespace_of(assignment.job) and (problem := self._confine(request, assignment)):
             self._fail_attempt(attempt, problem)
         else:

@@ -72,20 +72,21 @@ class ProcessTable(AttemptTable[ProcessJob]):
 
     def _spawn_command(self, job: ProcessJob, request: StartRequest, now_s: float) -> None:
         """Start the first process of a job. Raises `OSError` and `ValueError`."""
-        directory = str(job.directory.work)
+        work = str(job.directory.work)
+        directory = request.get("directory") or work
         environment = request["environment"] | {"PWD": directory, ATTEMPT_VARIABLE: request["id"]}
         environment |= write_for_process(request, job.directory.work)
         user, sandbox = self._user, request.get("sandbox")
         if sandbox is not None:
             user = JobUser(sandbox["uid"], sandbox["uid"], ())
         if not os.path.isdir(environment.get("HOME", "")):  # noqa: PTH112 - hot path
-            environment["HOME"] = directory  # users such as `nobody` have no home
+            environment["HOME"] = work  # users such as `nobody` have no home
         if request["memory_bytes"] or request["cpus"]:
             self._apply_resource_limits(job, request["memory_bytes"], request["cpus"])
         cgroup = "" if job.cgroup is None else str(job.cgroup.path)
         output, job_output = os.pipe()
         try:
-            options = SpawnOptions(directory, job_output, user, cgroup, sandbox)
+            options = SpawnOptions(directory, job_output, user, cgroup, sandbox, work)
             pid = spawn(request["command"], environment, options)
         except BaseException:
             os.close(output)

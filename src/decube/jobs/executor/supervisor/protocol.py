@@ -50,6 +50,7 @@ class StartRequest(TypedDict):
 
     The runtime `process` ignores `image`. The variables in `secret_files` are passed as files.
     Only a team's job has a `namespace`, and as a process also a `sandbox`.
+    `directory` replaces the empty working directory, or that of the image.
     """
 
     id: str
@@ -62,6 +63,7 @@ class StartRequest(TypedDict):
     log_bytes_max: int
     memory_bytes: int
     cpus: float
+    directory: NotRequired[str]
     secret_files: NotRequired[list[str]]
     namespace: NotRequired[str]
     sandbox: NotRequired[Sandbox]

@@ -51,6 +51,8 @@ class SpawnOptions(NamedTuple):
     user: JobUser | None = None
     cgroup: str = ""
     sandbox: Sandbox | None = None
+    work: str = ""
+    """The attempt's own directory `work`, around which the sandbox is built."""
 
 
 def spawn(command: list[str], environment: Mapping[str, str], options: SpawnOptions) -> int:
@@ -126,7 +128,7 @@ def _exec_in_child(
             # Opening /dev/stdout or /dev/stderr needs the permission to write to the pipe.
             os.fchown(options.output, options.user.uid, options.user.gid)
             if options.sandbox is not None:
-                enter_sandbox(options.sandbox, Path(options.directory))
+                enter_sandbox(options.sandbox, Path(options.work or options.directory))
             options.user.assume()
         os.chdir(options.directory)
         for number in (*_IGNORED_BY_PYTHON, *OUTLIVED_SIGNALS):

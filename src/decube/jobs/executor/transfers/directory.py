@@ -6,6 +6,7 @@
     runs/RUN.ATTEMPT/exchange/inputs/    $DECUBE_INPUTS
     runs/RUN.ATTEMPT/exchange/outputs    $DECUBE_OUTPUTS
     runs/RUN.ATTEMPT/exchange/results/   $DECUBE_RESULTS
+    runs/RUN.ATTEMPT/exchange/scripts/   $DECUBE_SCRIPTS
 
 The executor can have more rights than the job. So it fills the directory before the job gets it,
 and afterwards follows no link in it and reads only regular files that belong to the job's user.
@@ -78,11 +79,11 @@ class ExchangeDirectory:
             (self.path / name).mkdir(exist_ok=True)
         (self.path / OUTPUTS).write_bytes(b"")
 
-    def create_input(self, name: str, *, is_executable: bool) -> BinaryIO:
+    def create_input(self, name: str, *, is_executable: bool, folder: str = INPUTS) -> BinaryIO:
         """Open an empty input file for writing. Raises `Invalid`."""
         if reason := file_name_error(name, PATH_BYTES_MAX):
             raise Invalid(f"its name {reason}")
-        path = self.path / INPUTS / name
+        path = self.path / folder / name
         path.parent.mkdir(parents=True, exist_ok=True)
         # ext4 writes a file to the disk when it is closed, if it was truncated on opening.
         path.unlink(missing_ok=True)

@@ -25,6 +25,7 @@ from decube.jobs.executor.runtimes.interface import (
     OUTPUTS,
     POD_EXCHANGE_PATH,
     RESULTS,
+    SCRIPTS,
     attempt_key,
     parse_attempt_key,
     result_without_job,
@@ -34,6 +35,7 @@ from decube.jobs.executor.transfers.directory import ExchangeDirectory, Exchange
 from decube.jobs.executor.transfers.recent import RecentArtifacts, RecentFiles
 from decube.jobs.executor.transfers.transfer import FileTransfer
 from decube.jobs.namespaces import namespace_of
+from decube.jobs.scripts import SCRIPTS_VARIABLE
 from decube.kit.errors import system_reason
 from decube.kit.tasks import cancel_and_wait, run_in_network_thread
 
@@ -108,7 +110,7 @@ class TransferringRuntime:
             self._secrets[key] = [variables.get(name, "") for name in assignment.secret_names]
         else:
             self._plain.add(key)
-        if assignment.inputs or key in self._secrets:
+        if assignment.inputs or assignment.scripts or key in self._secrets:
             self._begin_transfer(key, partial(self._prepare_and_start, key, assignment))
         else:
             self._runtime.start(assignment)
@@ -191,6 +193,8 @@ class TransferringRuntime:
                 exchange.write_state(ExchangeState(task.outputs, task.results, limit))
             if problem := transfer.download(assignment.inputs):
                 return problem
+            if assignment.scripts and (problem := transfer.download_scripts(assignment.scripts)):
+                return problem
             exchange.hand_over(to_any_user=options.is_in_pod)
         except OSError as error:
             return f"the executor cannot prepare the files of a job: {system_reason(error)}"
@@ -235,6 +239,7 @@ def _exchange_variables(assignment: Assignment, directory: PurePath) -> dict[str
         ("DECUBE_INPUTS", INPUTS, inputs),
         ("DECUBE_OUTPUTS", OUTPUTS, task.outputs),
         ("DECUBE_RESULTS", RESULTS, task.results),
+        (SCRIPTS_VARIABLE, SCRIPTS, assignment.scripts),
     ):
         if is_used:
             paths[variable] = directory / name

@@ -18,11 +18,12 @@ import msgspec
 
 from decube.client.file_batches import transfer_in_batches
 from decube.client.rest import Upload
-from decube.jobs.executor.runtimes.interface import parse_attempt_key
+from decube.jobs.executor.runtimes.interface import SCRIPTS, parse_attempt_key
 from decube.jobs.executor.transfers.outputs import mask_values, parse_outputs
 from decube.jobs.executor.transfers.recent import SMALL_FILE_BYTES_MAX, RecentFiles
 from decube.jobs.file_names import selects
 from decube.jobs.protocol import Artifacts
+from decube.jobs.scripts import unpack_scripts
 from decube.jobs.types import StoredFile
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.boot_clock import seconds_since_boot
@@ -88,6 +89,24 @@ class FileTransfer:
             list(transfer_in_batches(self._download_input, by_path.values(), _size_of_input))
         except Unavailable as error:
             return error.message
+        return ""
+
+    def download_scripts(self, stored: StoredFile) -> str:
+        """Download and unpack the scripts of a job from Git. Returns why that failed, or ""."""
+
+        def download(client: RestClient) -> None:
+            with client.download(self._content_path(stored)) as (_, chunks):
+                archive = b"".join(chunks)
+            for script in unpack_scripts(stored, archive):
+                with self._directory.create_input(
+                    script.name, is_executable=script.is_executable, folder=SCRIPTS
+                ) as file:
+                    file.write(script.content)
+
+        try:
+            self._retry(download)
+        except (DecubeError, OSError) as error:
+            return f"cannot get its scripts: {_describe_error(error)}"
         return ""
 
     def upload(self, state: ExchangeState, secrets: Sequence[str], *, has_succeeded: bool) -> str:

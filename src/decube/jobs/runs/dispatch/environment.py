@@ -71,6 +71,8 @@ class EnvironmentBuilder:
                 context[EXECUTOR_VARIABLE] = spec.executor
             # A job that is not a workflow may have parameters with these names.
             variables = context | variables
+        if spec.origin is not None:
+            variables["DECUBE_COMMIT"] = spec.origin.commit
         return variables | {
             "EXECUTION_ID": run.metadata.name,
             "JOB_NAME": short_name(spec.job),

@@ -13,8 +13,10 @@ from decube.jobs.protocol import (
     FILES_FEATURE,
     IDENTITY_FEATURE,
     OUTPUTS_FEATURE,
+    SCRIPTS_FEATURE,
     SECRET_FILES_FEATURE,
 )
+from decube.jobs.scripts import scripts_for
 from decube.model.namespace_grants import EVERYTHING, GRANT_PREFIX, serves, without_grants
 
 if TYPE_CHECKING:
@@ -22,7 +24,7 @@ if TYPE_CHECKING:
 
     from decube.jobs.runs.dispatch.summary import RunSpecSummary
     from decube.jobs.runs.types import RunSpec
-    from decube.jobs.types import InputFile, SecretName, Task
+    from decube.jobs.types import InputFile, Origin, SecretName, Task
 
 _NAME_KEY: Final = " name"
 _FEATURE_PREFIX: Final = " feature "
@@ -31,7 +33,7 @@ _ALL_KEY: Final = GRANT_PREFIX + EVERYTHING
 
 
 def required_features(
-    task: Task, inputs: Sequence[InputFile], secrets: Iterable[SecretName]
+    task: Task, inputs: Sequence[InputFile], secrets: Iterable[SecretName], origin: Origin | None
 ) -> tuple[str, ...]:
     """Return the features that an executor needs to run a task with these files."""
     features: tuple[str, ...] = (OUTPUTS_FEATURE,) if task.outputs else ()
@@ -39,6 +41,8 @@ def required_features(
         features += (IDENTITY_FEATURE,)
     if any(secret.as_file for secret in secrets):
         features += (SECRET_FILES_FEATURE,)
+    if scripts_for(task, origin):
+        features += (SCRIPTS_FEATURE,)
     return (*features, FILES_FEATURE) if task.results or inputs else features
 
 

@@ -37,7 +37,7 @@ export function isServerError(error) {
 }
 
 /** The paths that need a session, also while access control is off. */
-const CLOSED = /^(kubernetes|api\/v1\/(jobs|runs|schedules|executors|uploads))\b/;
+const CLOSED = /^(kubernetes|api\/v1\/(jobs|jobsources|runs|schedules|executors|uploads))\b/;
 
 const USER = "api/v1/access/user";
 const DISCOVERY = "kubernetes/api";

@@ -155,10 +155,10 @@ class ScopedList extends List {
   async #readNamed(namespace, name, signal) {
     const path = `api/v1/${this.resource}/${encodeURIComponent(name)}`;
     try {
-      const { job, schedule } = await call(`${path}?${new URLSearchParams({ namespace })}`, {
+      const { job, schedule, source } = await call(`${path}?${new URLSearchParams({ namespace })}`, {
         signal,
       });
-      return [job ?? schedule];
+      return [job ?? schedule ?? source];
     } catch (error) {
       // A role can name what does not exist, or what is no valid name.
       if ([400, 404].includes(/** @type {any} */ (error).status)) return [];
@@ -169,7 +169,7 @@ class ScopedList extends List {
 
 /**
  * Like `list`, for what can belong to a namespace.
- * @param {"jobs" | "runs" | "schedules"} resource
+ * @param {"jobs" | "jobsources" | "runs" | "schedules"} resource
  * @param {Record<string, string>} [filters] empty ones are left out, but an empty `namespace` is global
  */
 export function scopedList(resource, { namespace = ALL, ...filters } = {}) {

@@ -36,7 +36,7 @@ export function count(value) {
 }
 
 const GOOD =
-  /^(running|succeeded|completed?|ready|active|bound|available|healthy|true|connected)$/i;
+  /^(running|succeeded|completed?|ready|active|bound|available|healthy|true|connected|synced)$/i;
 const BAD =
   /fail|error|lost|backoff|crash|oom|notready|unhealthy|evicted|killed|unknown|false|warning|timed|not ready/i;
 const BUSY =

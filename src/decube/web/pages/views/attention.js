@@ -21,6 +21,7 @@ const SHOWN_MAX = 10;
 /** The views of DeCube's own resources. Certificates and the server itself have none. */
 const VIEWS = {
   clusters: "clusters",
+  jobsources: "jobs",
   keys: "keys",
   replication: "standbys",
   schedules: "schedules",

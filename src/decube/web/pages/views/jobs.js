@@ -22,6 +22,7 @@ import {
   RunFilters,
 } from "./jobs/filters.js";
 import { filledIn, isAtField, Parameters } from "./jobs/parameters.js";
+import { GitSources } from "./jobs/git_sources.js";
 import { StepGraph } from "./step_graph.js";
 
 export function Jobs() {
@@ -47,7 +48,8 @@ export function Jobs() {
       <${DataTable} name="jobs" columns=${columns} rows=${jobs.items} isCut=${jobs.isCut} keyOf=${(job) => job.name}
         linkOf=${(job) => to(["jobs", job.name])}
         empty=${emptyTextOf(jobs, html`There are no jobs. <code>decube jobs create</code> publishes one.`)} />
-    <//>`;
+    <//>
+    <${GitSources} namespace=${namespace} />`;
 }
 
 /** @param {any} job */

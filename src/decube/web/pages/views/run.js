@@ -67,6 +67,7 @@ function LoadedRun({ run, steps, source, query }) {
       ["Retry of", linkToRun(run.retry_of)],
       ["Schedule", run.schedule],
       ["Trigger", run.trigger],
+      ["Commit", run.commit && `${run.commit} of source ${run.source}`],
       ["Attempts", run.attempt > 1 && run.attempt],
       [
         "Arguments",

@@ -16,11 +16,18 @@ export function JobFacts({ job }) {
       <span class="soft">${sourceOf(secret)}${secret.as_file && ", as a file"}</span></div>`,
   );
   return html`<${DescriptionList} entries=${[
+    ["Source", job.origin && originOf(job.origin)],
     ["Labels", Object.keys(labels).length ? html`<${Pairs} of=${labels} />` : ""],
     ["Time limit", limit ? span(limit) : ""],
     ["Service account", job.service_account],
     ["Secrets", secrets.length ? secrets : ""],
   ]} />`;
+}
+
+/** @param {any} origin */
+function originOf({ source, file, commit, state }) {
+  const end = { left: ", no longer in the repository", released: ", since removed" }[state] ?? "";
+  return `${source}${end}: ${file} of commit ${commit.slice(0, 12)}`;
 }
 
 /** @param {any} secret */
