@@ -29,6 +29,15 @@ class JobFromFile(NamedTuple):
         name = str(self.job["name"])
         return qualify(str(self.job.get("namespace") or namespace_of(name)), name)
 
+    @property
+    def lacks_namespace(self) -> bool:
+        """Whether the job has no namespace, but names a ServiceAccount as only a team's job can."""
+        steps = self.job.get("steps")
+        parts = [self.job, *(steps if isinstance(steps, list) else ())]
+        accounts = (part.get("service_account") for part in parts if isinstance(part, dict))
+        is_relative = any(account and "/" not in str(account) for account in accounts)
+        return is_relative and not namespace_of(self.name)
+
     def in_namespace(self, namespace: str) -> "JobFromFile":
         """Return the job in `--namespace`, unless the file contradicts. Raises `Invalid`."""
         with self.prefix_errors_with_source():

@@ -11,7 +11,11 @@ from urllib.parse import urlencode
 from cyclopts import App, Parameter
 
 from decube.cli.options import Output
-from decube.cli.orchestrator.job_definitions import bind_jobs, definition_of
+from decube.cli.orchestrator.job_definitions import (
+    bind_jobs,
+    definition_of,
+    error_with_namespace_hint,
+)
 from decube.cli.orchestrator.manifest_scalars import settle_scalars
 from decube.cli.orchestrator.manifests import (
     Files,
@@ -60,6 +64,8 @@ def apply(
     In an object, fields that the files never had stay as they are; a job is
     replaced as a whole. A rejected object or job does not stop the others.
     If there are objects but no Kubernetes API, the jobs are not applied either.
+    A job without `namespace` is global, unless its `service_account` has none
+    either: then it goes to the namespace of the objects.
 
     For example:
 
@@ -97,7 +103,7 @@ def apply(
         try:
             old, new = job.apply(dry_run=dry_run)
         except DecubeError as error:
-            codes.append(report_error(error))
+            codes.append(report_error(error_with_namespace_hint(error, job, cluster.namespace)))
             continue
         record(job.reference, _describe_job_result(old, new), new)
     if output in ("json", "yaml"):

@@ -12,7 +12,8 @@ from decube.cli.orchestrator.connection import has_ca_in_first
 from decube.cli.orchestrator.kubeconfig_variable import choose_kubeconfigs
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.routes import KUBERNETES
-from decube.kit.errors import Invalid, NotFound, Unimplemented
+from decube.kit.errors import DecubeError, Denied, Invalid, NotFound, Unimplemented
+from decube.model.qualified_names import namespace_of
 
 if TYPE_CHECKING:
     from decube.cli.orchestrator.manifests import Definitions
@@ -78,7 +79,20 @@ def bind_jobs(definitions: Definitions, cluster: Cluster | WaitingCluster) -> li
             field="address",
             hint="--address or DECUBE_ADDRESS selects the server for jobs",
         )
-    return [BoundJob(job, client) for job in definitions.jobs]
+    # Any other job without a namespace is global: released files rely on that, also with -n.
+    jobs = (
+        job.in_namespace(cluster.effective_namespace()) if job.lacks_namespace else job
+        for job in definitions.jobs
+    )
+    return [BoundJob(job, client) for job in jobs]
+
+
+def error_with_namespace_hint(error: DecubeError, job: BoundJob, namespace: str) -> DecubeError:
+    """Explain the denial of a global job. The server would suggest the option that was given."""
+    if isinstance(error, Denied) and namespace and not namespace_of(job.source.name):
+        hint = f"this job is global, also with --namespace: add `namespace: {namespace}` to it"
+        error.details = {**error.details, "hint": hint}
+    return error
 
 
 def _is_in(kubeconfigs: str, client: RestClient) -> bool:

@@ -111,6 +111,10 @@ class _ClusterOptions(Credentials):
         credentials = {field.name: getattr(self, field.name) for field in fields(Credentials)}
         return Server(**credentials, address=self.address, timeout=self.request_timeout())
 
+    def effective_namespace(self) -> str:
+        """Return the namespace of objects that name none. Raises `DecubeError`."""
+        return self.namespace or find_client_config(self.server(), self.kubeconfig).namespace
+
     def run(self, work: Callable[[Session], Awaitable[T]]) -> T:
         """Run a coroutine with a session, and return its result."""
         import asyncio
