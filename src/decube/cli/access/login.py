@@ -135,7 +135,8 @@ def whoami(*, server: Server = Server(), output: Output = "table") -> None:
     else:
         rows = [("user", user["user"]), ("groups", ", ".join(user["groups"]))]
         rows += [("known by", user["method"]), ("credential", user["credential"] or "-")]
-        rows += [("expires", user["expires_at"] or "never")]
+        unlimited = "with its run" if user["method"] == "run-token" else "never"
+        rows += [("expires", user["expires_at"] or unlimited)]
         print_table(("FIELD", "VALUE"), rows)
     warn_about_kubeconfig(server)
 
