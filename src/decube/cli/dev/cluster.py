@@ -141,7 +141,9 @@ class DevCluster:
         parent = self.directory
         if self.options.data_dir or (job_user() and not can_everybody_enter(parent)):
             parent = self._resources.enter_context(temporary_directory(self._signals.pause))
-        work = partial(run_executor, self.url, self._executor_name, parent / "executor")
+        # A client of its own: the fork must not share an idle connection of `self.owner`.
+        owner = RestClient(self.owner.address, _REQUEST_S_MAX)
+        work = partial(run_executor, owner, self.url, self._executor_name, parent / "executor")
         self._start_child("executor", work, _STOP_S_MAX)
 
     def _has_executor(self) -> bool:

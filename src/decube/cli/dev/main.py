@@ -36,6 +36,8 @@ def run_dev(options: DevOptions) -> int:
     path = environment.get("PATH", os.defpath)
     if shutil.which("decube", path=path) is None:
         environment["PATH"] = path = f"{path}:{own_program().parent}"
+        # The executor passes this one on to jobs.
+        os.environ["PATH"] = f"{os.environ.get('PATH', os.defpath)}:{own_program().parent}"
     if options.command:
         require_executable(options.command[0], path)
     clear_settings_from_environment()
