@@ -190,6 +190,10 @@ TOOLS: Final[dict[str, Tool]] = {
     "qemu for arm64": _debian("qemu-user-static", "qemu-aarch64-static"),
     "binutils for arm64": _debian("binutils-aarch64-linux-gnu", "aarch64-linux-gnu-strip"),
     "bwrap": _debian("bubblewrap", "bwrap"),
+    "PostgreSQL": Tool(
+        lambda: next(Path("/usr/lib/postgresql").glob("*/bin/postgres"), None),
+        "apt-get install postgresql",
+    ),
     "Rust for arm64": Tool(
         _succeeds("sh", "-c", 'test -d "$(rustc --print=sysroot)"/lib/rustlib/aarch64-*-gnu'),
         "rustup target add aarch64-unknown-linux-gnu",

@@ -39,6 +39,12 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "decube cluster snapshot": "its commands are alternatives for different failures",
         "": "run by tests/integration/tour/test_cluster_guide.py",
     },
+    "example-runbooks.md": {
+        "RUN=$(decube jobs run shop/dump": "it needs a database; see "
+        "tests/integration/containers/test_example_runbooks.py",
+        "decube apply -f examples/runbooks/restart": "it restarts machines; see "
+        "tests/integration/jobs/test_restart_runbook.py",
+    },
     "runbooks.md": {
         "vault auth": "it needs a Vault; see tests/integration/programs/test_vault_login.py",
     },
