@@ -30,6 +30,10 @@ TOLERANCE_S: Final = 300
 _TIMESTAMP: Final = re.compile(rb"[0-9]{1,15}")
 
 
+class OutdatedSignature(Unauthenticated):
+    """The sender has the secret, but the time of the delivery is not acceptable."""
+
+
 def signature_headers(
     secret: str, message_id: str, now: datetime, body: bytes
 ) -> Mapping[str, str]:
@@ -79,13 +83,13 @@ def verify_standard(
     _require_match(given, _standard_signatures(secrets, message_id, timestamp, body))
     age_s = int(now.timestamp()) - int(timestamp)
     if abs(age_s) > TOLERANCE_S:
-        raise Unauthenticated(
+        raise OutdatedSignature(
             f"webhook-timestamp is {abs(age_s)} seconds in the {'past' if age_s > 0 else 'future'}"
             f", at most {TOLERANCE_S} are allowed",
             hint="sign each attempt with the current time, and check the clocks of both sides",
         )
     if int(timestamp) < not_before_s:
-        raise Unauthenticated(
+        raise OutdatedSignature(
             "the delivery was signed before the store went back in time, and may have had its run"
         )
     return hashlib.sha256(message_id).hexdigest()

@@ -17,6 +17,7 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
+from decube.jobs.namespaces import namespace_of
 from decube.jobs.runs.storage import RUNS
 from decube.jobs.runs.types import RunRequest
 from decube.jobs.triggers.payloads import Payload, matches
@@ -28,8 +29,8 @@ from decube.jobs.triggers.types import (
     decode_record,
     delivery_key,
 )
-from decube.jobs.webhook_signatures import verify_github, verify_standard
-from decube.kit.errors import Conflict, DecubeError, Invalid, Unauthenticated
+from decube.jobs.webhook_signatures import OutdatedSignature, verify_github, verify_standard
+from decube.kit.errors import Conflict, DecubeError, Invalid, NotFound, Unauthenticated
 from decube.kit.offload import estimate_json_cost, offload
 from decube.model.names import Namespace, quoted
 from decube.model.timestamps import rfc3339
@@ -86,7 +87,24 @@ class DeliveryReceiver:
     async def verify(
         self, name: str, headers: Mapping[bytes, bytes], body: bytes
     ) -> VerifiedDelivery:
-        """Verify the signature of a delivery. Raises `NotFound` and `Unauthenticated`."""
+        """Verify the signature of a delivery. Raises `NotFound` and `Unauthenticated`.
+
+        A sender without the secret does not learn whether a team has a trigger, or its scheme.
+        """
+        try:
+            return await self._verify(name, headers, body)
+        except (NotFound, Unauthenticated) as error:
+            if not namespace_of(name) or isinstance(error, OutdatedSignature):
+                raise
+        raise Unauthenticated(
+            f"the delivery has no valid signature for a trigger {name}",
+            hint=f"`decube jobs triggers describe {name}` shows whether it exists, and its scheme; "
+            "check the sender's secret, and that no proxy changes the body",
+        )
+
+    async def _verify(
+        self, name: str, headers: Mapping[bytes, bytes], body: bytes
+    ) -> VerifiedDelivery:
         trigger = await self._triggers.get(name)
         try:
             digest = self._verify_signature(trigger, headers, body)
