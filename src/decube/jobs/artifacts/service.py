@@ -19,6 +19,7 @@ from decube.jobs.file_names import file_name_error
 from decube.jobs.namespaces import namespace_of
 from decube.jobs.runs.states import StaleAttempt, can_be_adopted, is_dispatched
 from decube.jobs.runs.storage import RunUpdate
+from decube.jobs.runs.visibility import require_visible_to
 from decube.jobs.scripts import scripts_key
 from decube.jobs.types import (
     FILES_MAX,
@@ -205,6 +206,7 @@ class ArtifactService:
 
         Raises `Invalid`, `TooLarge`, and `Conflict` if the attempt is over.
         """
+        require_visible_to(executor, await self._runs.get(run_id))
         outputs = await self._admit(run_id, artifacts)
 
         def with_artifacts(run: Run) -> Run:
@@ -277,6 +279,7 @@ def _producers_of(workflow: Run) -> Iterator[tuple[str, str]]:
 
 
 def _require_executor(run: Run, executor: str) -> None:
+    require_visible_to(executor, run)
     if not is_dispatched(run) or run.status.executor != executor:
         raise StaleAttempt(f"run {run.metadata.name} is not active on executor {executor}")
 

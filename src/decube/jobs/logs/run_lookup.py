@@ -8,12 +8,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from decube.jobs.runs.dispatch.queue import run_key
 from decube.jobs.runs.states import is_finished
+from decube.jobs.runs.visibility import require_visible_to
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.jobs.runs.dispatch.summary import RunSummary
     from decube.jobs.runs.storage import RunStorage
+    from decube.jobs.runs.types import Run
     from decube.objects.cache import Cache
 
 _NO_EXECUTORS: Final[Mapping[int, str]] = MappingProxyType({})
@@ -63,30 +65,33 @@ class StoredRunLookup:
             status = entry.view.status
             if (status.attempt, status.executor) == (attempt, executor):
                 return True
-        return (await self.state(run_id)).executors.get(attempt) == executor
+        run = await self._storage.get(run_id)
+        require_visible_to(executor, run)
+        return _state_of(run).executors.get(attempt) == executor
 
     async def state(self, run_id: str) -> RunState:
         """Read the state of a run. Raises `NotFound` and `Invalid`."""
-        run = await self._storage.get(run_id)
-        status = run.status
-        # After an attempt, `status` can have its number without its executor.
-        attempts = {status.attempt: status} | {
-            earlier.number: earlier for earlier in status.attempts
-        }
-        lost_at = {
-            number: datetime.fromisoformat(attempt.finished_at)
-            for number, attempt in attempts.items()
-            if attempt.state == "LOST" and attempt.finished_at
-        }
-        # The executor's clock can be behind.
-        finished_at = status.finished_at and max(status.finished_at, status.assigned_at)
-        return RunState(
-            status.attempt,
-            is_finished(run),
-            status.server,
-            run.spec.task.log_bytes_max,
-            {number: attempt.executor for number, attempt in attempts.items()},
-            datetime.fromisoformat(finished_at) if finished_at else None,
-            status.exit_code is not None,
-            lost_at,
-        )
+        return _state_of(await self._storage.get(run_id))
+
+
+def _state_of(run: Run) -> RunState:
+    status = run.status
+    # After an attempt, `status` can have its number without its executor.
+    attempts = {status.attempt: status} | {earlier.number: earlier for earlier in status.attempts}
+    lost_at = {
+        number: datetime.fromisoformat(attempt.finished_at)
+        for number, attempt in attempts.items()
+        if attempt.state == "LOST" and attempt.finished_at
+    }
+    # The executor's clock can be behind.
+    finished_at = status.finished_at and max(status.finished_at, status.assigned_at)
+    return RunState(
+        status.attempt,
+        is_finished(run),
+        status.server,
+        run.spec.task.log_bytes_max,
+        {number: attempt.executor for number, attempt in attempts.items()},
+        datetime.fromisoformat(finished_at) if finished_at else None,
+        status.exit_code is not None,
+        lost_at,
+    )

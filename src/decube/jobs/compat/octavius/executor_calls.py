@@ -15,6 +15,7 @@ from decube.jobs.compat.octavius.registrations import OctaviusRegistrations, exe
 from decube.jobs.executor.supervisor.masking import SecretMasker
 from decube.jobs.logs.blocks import LogId
 from decube.jobs.protocol import Report, ReportedState
+from decube.jobs.runs.visibility import require_visible_to
 from decube.kit.errors import Conflict, Unauthenticated
 from decube.kit.secret_encodings import secret_encodings
 from decube.pb.octavius import octavius_pb2 as pb
@@ -99,6 +100,7 @@ class OctaviusExecutorCalls:
         self._access.caller_of(caller)
         name, attempt = executor_name(request.executorID), parse_job_id(request.jobID)
         run = await self._runs.get(attempt.run)
+        require_visible_to(name, run)
         if not _was_assigned_to_executor(run, attempt.attempt, name):
             return pb.Acknowledgement(received=False)
         has_more = await self._outputs.add(run, attempt.attempt, request.Output)
