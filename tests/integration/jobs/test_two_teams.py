@@ -42,6 +42,7 @@ OWN_STREAMS: Final = (
 _RPC: Final = "RPC /proto.DeCubeJobService/"
 SHOWN_TO_THE_TEAM: Final = {
     *(f"GET /api/v1/{path}" for path in ("jobs", "jobs/{name}", "schedules", "triggers", "pods")),
+    *(f"GET /api/v1/{path}" for path in ("jobsources", "jobsources/{name}")),
     *(f"GET /api/v1/runs{path}" for path in ("", "/{id}", "/{id}/log", "/{id}/steps")),
     *(f"GET /api/v1/{path}" for path in ("runs/{id}/files/{name}", "problems", "access/roles")),
     *(_RPC + name for name in ("GetRun", "ListRuns", "ReadLog", "ReadFile", "GetSchedule")),

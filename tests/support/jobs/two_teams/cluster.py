@@ -70,6 +70,7 @@ class Team:
         """Store one of everything, and leave a run that has failed, one active, one waiting."""
         self._create_kubernetes_objects()
         self._publish()
+        self._add_git_source()
         self._upload(self.admin, f"/api/v1/uploads/{self.sha256}/content?namespace={self.name}")
         arguments = {"text": self._text, "password": f"{self._text}-password"}
         for state in ("FAILED", "RUNNING"):
@@ -85,6 +86,16 @@ class Team:
         self._call(
             "POST", "/api/v1/triggers", secret=f"{self._text}-" * 8, scheme="github", **common
         )
+
+    def _add_git_source(self) -> None:
+        """Add a source with a problem: the server fetches nothing from a loopback address."""
+        url = f"https://{self._node.rest_address}/{self._text}.git"
+        source = {"name": self.name, "url": url, "token": f"{self._text}-token"}
+        query = self._query | {"wait": "20"}
+        body = source | {"interval_seconds": 3600}
+        assert self.admin.call("POST", "/api/v1/jobsources", query=query, body=body)["source"][
+            "failure"
+        ]
 
     def _create_kubernetes_objects(self) -> None:
         text, core = self._text, "/api/v1"

@@ -127,6 +127,8 @@ def _queries(operation: Json, values: Mapping[str, str]) -> Iterator[dict[str, s
     scope = {"namespace": values["namespace"]} if "namespace" in schemas else {}
     required = {p["name"] for p in operation["parameters"] if p.get("required")} & schemas.keys()
     scope |= {name: values.get(name, "view") for name in sorted(required)}
+    if "requestBody" in operation and schemas.get("wait", {}).get("type") == "integer":
+        scope["wait"] = "20"  # Later reads must not overlap with what a write has started.
     yield scope
     for name, schema in schemas.items():
         if name in _STREAM_FLAGS:
