@@ -83,7 +83,7 @@ COMMANDS: Final[Mapping[str, tuple[str, ...]]] = {
     "jobs sources list": ("list jobsources.decube",),
     "jobs sources show": ("get jobsources.decube",),
     "jobs sources update": ("update jobsources.decube", "create jobs.decube"),
-    "jobs sources sync": ("create jobsources.decube/sync",),
+    "jobs sources sync": ("create jobsources/sync.decube",),
     "jobs sources remove": ("delete jobsources.decube",),
     "jobs shared-secrets set": ("update sharedsecrets.decube",),
     "jobs shared-secrets list": ("list sharedsecrets.decube",),

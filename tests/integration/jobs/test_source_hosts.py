@@ -198,10 +198,16 @@ def test_a_missing_git_and_a_silent_host_are_problems(host: GitHost, tmp_path: P
 def test_a_new_commit_is_published_without_a_request(host: GitHost, tmp_path: Path) -> None:
     with NodeProcess(tmp_path, DECUBE_JOBS_GIT_ALLOWED_NETWORKS="127.0.0.1/32") as node:
         node.ensure_started()
+        host.commit({"old.yaml": JOB.replace("hello", "old")})
         jobs(node, "sources", "add", "ops", host.url, "--interval", "10s")
-        shown = jobs(node, "sources", "show", "ops")
+        host.commit({"old.yaml": None})
+        assert "job/old" in jobs(node, "sources", "sync", "ops", "-o", "json")
+        jobs(node, "delete", "old")
         host.requests.clear()
-        wait_until(lambda: jobs(node, "sources", "show", "ops") != shown, "it is checked")
+        wait_until(
+            lambda: "job/old" not in jobs(node, "sources", "show", "ops", "-o", "json"),
+            "it is checked",
+        )
         assert sum("info/refs" in path for path in host.requests) == 1  # and is not fetched
         commit = host.commit({"hello.sh": "echo two"})
         wait_until(lambda: commit in jobs(node, "describe", "hello"), "the commit is published")

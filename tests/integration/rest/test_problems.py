@@ -41,7 +41,7 @@ def test_users_see_only_the_problems_of_what_they_may_read(tmp_path: Path) -> No
         anonymous = read(node.rest_address)
         assert (anonymous["warnings"], anonymous["hidden_sources"]) == (
             0,
-            ["schedules", "runs", "executors"],
+            ["schedules", "runs", "executors", "jobsources"],
         )
 
         token = json.loads(run("access", "tokens", "create", "ann", "-o", "json"))["token"]

@@ -175,7 +175,7 @@ def list_sources(
     SOURCE.print_listing(read_all_pages(job_client(server), JOB_SOURCES, query), output)
 
 
-@app.command(alias="describe")
+@app.command
 def show(source: str, /, *, server: JobServer = JobServer(), output: Output = "table") -> None:
     """Show a source, what it has published, and why its latest sync failed.
 

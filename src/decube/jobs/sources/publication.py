@@ -100,6 +100,13 @@ class Publication:
             with errors_of(f"{file}, schedule {short_name(name)}"):
                 await self._publish_schedule(name, creation, spec.adopt)
 
+    async def remaining(self, left: Collection[str]) -> tuple[str, ...]:
+        """Return those of the objects that have `left` which users have not deleted or changed."""
+        owned = await self._read_owned() if left else _Owned([], [])
+        names = {f"job/{job.metadata.name}" for job in owned.jobs}
+        names |= {f"schedule/{schedule.metadata.name}" for schedule in owned.schedules}
+        return tuple(name for name in left if name in names)
+
     async def withdraw(self, *, is_deleted: bool) -> None:
         """Stage the release of all that the source has published, or its deletion."""
         owned = await self._read_owned()

@@ -147,9 +147,7 @@ class SourceSyncer:
         source = sync.source
         self._sources.authorize_owner(source.metadata.name, source.spec.owner)
         if (contents := await self._fetch(sync)) is None:
-            await self._sources.objects.update(
-                "", source.metadata.name, lambda current: self._checked(source, current)
-            )
+            await self._record_no_change(source)
             return
         for attempt in range(1, _ATTEMPTS_MAX + 1):
             try:
@@ -229,6 +227,17 @@ class SourceSyncer:
                 await self._store.txn(replace(stage.transaction(), success=(put,)))
             ).revision
         await stage.txn(Txn(compares=(has_revision(put.key, revision),)))
+
+    async def _record_no_change(self, source: Source) -> None:
+        name, sources = source.metadata.name, self._sources
+        publication = sources.new_publication(sources.new_stage(), name, source.spec.owner)
+        left = await publication.remaining(source.status.left)
+
+        def unchanged(current: Source) -> Source:
+            checked = self._checked(source, current)
+            return replace(checked, status=replace(checked.status, left=left))
+
+        await sources.objects.update("", name, unchanged)
 
     async def _record_failure(self, sync: _Sync, error: DecubeError) -> None:
         source, old = sync.source, sync.source.status.failure

@@ -36,6 +36,7 @@ ACCEPTED = {
     "bytes": ("KEY", "END", "VALUE", "--prefix", "--to-prefix"),
     "arguments of a program": ("COMMAND",),
     "free text": ("--comment", "--note", "--email-id", "leases run --holder"),
+    "the default branch": ("jobs sources add --ref", "jobs sources update --ref"),
     "clears a field": ("--node-name", "--status", "jobs config --token"),
     "an empty list": ("--args", "--allowed-unsafe-sysctls", "--lost-secret"),
     "an empty list of a team": (
@@ -81,7 +82,7 @@ def test_only_the_listed_arguments_accept_an_empty_value() -> None:
     listed = {name for names in ACCEPTED.values() for name in names}
     used = set()
     for name, argument in arguments_below(app):
-        if argument.hint in (bool, int, float, int | None) or argument.get_choices():
+        if argument.hint in (bool, bool | None, int, float, int | None) or argument.get_choices():
             continue
         # An unset variable must not select a global job, or grant those to an executor.
         commands = ("jobs ", "access tokens create ", "nodes token create ")

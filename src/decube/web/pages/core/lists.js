@@ -155,9 +155,12 @@ class ScopedList extends List {
   async #readNamed(namespace, name, signal) {
     const path = `api/v1/${this.resource}/${encodeURIComponent(name)}`;
     try {
-      const { job, schedule, source } = await call(`${path}?${new URLSearchParams({ namespace })}`, {
-        signal,
-      });
+      const { job, schedule, source } = await call(
+        `${path}?${new URLSearchParams({ namespace })}`,
+        {
+          signal,
+        },
+      );
       return [job ?? schedule ?? source];
     } catch (error) {
       // A role can name what does not exist, or what is no valid name.

@@ -21,8 +21,8 @@ import {
   NamespaceFilter,
   RunFilters,
 } from "./jobs/filters.js";
-import { filledIn, isAtField, Parameters } from "./jobs/parameters.js";
 import { GitSources } from "./jobs/git_sources.js";
+import { filledIn, isAtField, Parameters } from "./jobs/parameters.js";
 import { StepGraph } from "./step_graph.js";
 
 export function Jobs() {

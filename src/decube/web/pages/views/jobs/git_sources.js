@@ -12,7 +12,7 @@ import { Age } from "../../show/time.js";
 /** The server sends no notice for a sync. */
 const POLL_MS = 5_000;
 
-/** @param {{namespace?: string}} props */
+/** @param {{namespace: string}} props */
 export function GitSources({ namespace }) {
   const sources = useSource(scopedList("jobsources", { namespace }));
   const hasItems = sources.items.length > 0;
