@@ -1,6 +1,6 @@
 """The releases that users get: arm64 in QEMU, and the container image in containerd.
 
-The first run builds both architectures, which takes about 35 minutes of CPU time.
+The first run builds both architectures, and later ones use the cache in `target/dist`.
 """
 
 from __future__ import annotations
