@@ -37,7 +37,7 @@ from decube.manual.site import MANIFEST, SITE  # noqa: E402
 from tools.manual_site.libraries import list_libraries  # noqa: E402
 from tools.manual_site.links import find_broken_links  # noqa: E402
 from tools.manual_site.navigation import find_unlisted, read_navigation  # noqa: E402
-from tools.manual_site.search_index import rank_search_index  # noqa: E402
+from tools.manual_site.search_index import rank_search  # noqa: E402
 from tools.manual_site.sources import Sources, list_files  # noqa: E402
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ def build_site(root: Path, site: Path, release: str) -> list[str]:
         shutil.move(work / "site", site)
     for name in _UNUSED:
         _remove(site / name)
-    rank_search_index(site / "search.json", pages, navigation)
+    rank_search(site, pages)
     notices = (f"{found.name} {found.version}\n\n{found.notice}" for found in list_libraries())
     (site / "licences.txt").write_text("\n\n\n".join(notices), encoding="utf-8")
     broken = [

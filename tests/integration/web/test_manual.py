@@ -26,7 +26,22 @@ FIRST_RESULTS = {
     "backup": "backup",
     "install": "install",
     "ingress": "addons",
+    "glosary": "glossary",  # only the theme's search tolerates typos
     "schedule": "schedules",
+}
+ANSWERS = {
+    "How do I add a node?": "install#more-machines",
+    "pull from a private registry": "nodes#registries",
+    "back up and restore": "backup",
+    "upgrade": "upgrade",
+    "give a colleague access": "access#on-an-installed-server",
+    "expose an app with HTTPS": "addons#https-for-an-application",
+    "run a job every night": "schedules",
+    "why is my pod pending": "orchestrator-troubleshooting#a-pod-is-pending-or-keeps-crashing",
+    "move from k3s": "from-kubernetes",
+    "which ports to open": "installation#ports",
+    # No section has all of these words.
+    "pull from our private Artifactory registry": "nodes#registries",
 }
 
 
@@ -87,6 +102,23 @@ def test_a_reader_navigates_searches_and_copies_without_another_host(node: NodeP
             expect(first).to_have_attribute("href", re.compile(rf"/{name}\.html"), timeout=30_000)
         first.click()
         page.wait_for_url("**/manual/schedules.html*")
+
+
+def test_everyday_questions_take_one_click_or_one_search(node: NodeProcess) -> None:
+    with browser() as running, visit(running, node.rest_address) as page:
+        page.goto(f"http://{node.rest_address}/manual/")
+        tasks = page.locator("#how-do-i + ul")
+        page.get_by_role("button", name="Search").first.click()
+        for question, answer in ANSWERS.items():
+            name, mark, anchor = answer.partition("#")
+            expect(tasks.locator(f'a[href="{name}.html{mark}{anchor}"]')).to_have_count(1)
+            address = re.compile(rf"/{name}\.html\?[^#]*{mark}{anchor}$")
+            expect(search(page, question).first).to_have_attribute("href", address, timeout=30_000)
+
+
+def test_the_command_gives_the_same_answers() -> None:
+    found = partial(InnerCli({}), "manual", "--search", "-o", "name")
+    assert {question: found(question).stdout.split()[0] for question in ANSWERS} == ANSWERS
 
 
 def test_the_search_has_no_design_notes(node: NodeProcess) -> None:

@@ -25,6 +25,7 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
     },
     "addons.md": {
         "decube addons": "it pulls images; see tests/integration/containers/test_ingress_addon.py",
+        "kubectl create secret tls": "it needs the certificate of the reader's domain",
         "docker pull": _NO_DOCKER,
         "cp shop.yaml": _INSTALLED,
     },

@@ -36,7 +36,7 @@ See [the backups](backup.md#restore), not [a site](https://example.com).
 """
 FILES = {
     "CHANGELOG.md": "# Changelog\n\nRotate, rotate, rotate.\n",
-    "docs/README.md": "# The manual\n",
+    "docs/README.md": "# The manual\n\n## How do I…\n\n- [undo loss](operate/backup.md#restore)\n",
     "docs/operate/tls.md": TLS,
     "docs/operate/backup.md": "# Back up\n\n## Restore\n\nThen rotate the TLS keys.\n",
     "docs/reference/cli.md": "# Commands\n\n## decube rotate\n",
@@ -73,8 +73,15 @@ def test_a_section_has_its_subsections() -> None:
 def test_a_search_puts_guides_first() -> None:
     found = decube("manual", "rotat", "-o", "name").stdout.split()
     assert found == ["tls#rotate-certs", "backup#restore", "cli#decube-rotate", "changelog"]
-    assert decube("manual", "rotate keys", "-o", "name").stdout == "backup#restore\n"
+    assert decube("manual", "rotate keys", "-o", "name").stdout.startswith("backup#restore\n")
     assert "backup#restore" in decube("manual", "--search", "tls").stdout
+
+
+@pytest.mark.parametrize(
+    "question", ["How do I rotate my key?", "rotating ssl keys", "rotate old keys", "undo a loss"]
+)
+def test_a_search_takes_a_question_in_the_readers_words(question: str) -> None:
+    assert decube("manual", question, "-o", "name").stdout.startswith("backup#restore\n")
 
 
 @pytest.mark.parametrize(
@@ -83,6 +90,7 @@ def test_a_search_puts_guides_first() -> None:
         ("bakcup", "did you mean `decube manual backup`?"),
         ("tls#rotate-cert", "did you mean `decube manual tls#rotate-certs`?"),
         ("../../CHANGELOG#a", "the manual has no page"),
+        ("how do I fly", "no page of the manual contains"),
         ("(.*", "no page of the manual contains '(.*'"),
     ],
 )

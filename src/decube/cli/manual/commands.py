@@ -52,7 +52,7 @@ def manual(
         decube manual
         decube manual tls
         decube manual backup#etcd-was-emptied-or-restored
-        decube manual join token
+        decube manual how do I add a node
         decube manual --open jobs
     """
     pages = find_pages()
@@ -132,11 +132,11 @@ def _print_pages(pages: Sequence[Page], output: Output) -> None:
 def _print_matches(pages: dict[str, Page], words: Sequence[str], output: Output) -> None:
     if not 0 < len(words) <= _WORDS_MAX:
         raise Invalid(f"a search needs 1 to {_WORDS_MAX} words", field="page")
-    matches = search_pages(pages.values(), words)
+    matches = search_pages(pages, words)
     if not matches:
         raise NotFound(
             f"no page of the manual contains {' '.join(words)!r}",
-            hint="try fewer words" if len(words) > 1 else _suggest_page(pages, words[0].lower()),
+            hint="try other words" if len(words) > 1 else _suggest_page(pages, words[0].lower()),
         )
     if output in ("json", "yaml"):
         print_list("matches", [match._asdict() for match in matches], output)
@@ -147,7 +147,7 @@ def _print_matches(pages: dict[str, Page], words: Sequence[str], output: Output)
         width = max(len(match.name) for match in shown)
         lines = [f"{match.name:<{width}}  {match.title}" for match in shown]
         if more := len(matches) - len(shown):
-            lines.append(f"and {more} more: add a word, or list all with -o name")
+            lines.append(f"and {more} more: list all with -o name")
         lines += ["", f"To read the first: decube manual {shown[0].name}\n"]
         show_text("\n".join(lines))
 
