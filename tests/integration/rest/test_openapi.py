@@ -20,7 +20,7 @@ from decube.serving.rest.streams import Drain
 if TYPE_CHECKING:
     from tests.support.api import RestApi
 
-NOT_DESCRIBED = re.compile(r"/docs.*|/web/.*|/openapi\.json")
+NOT_DESCRIBED = re.compile(r"/docs.*|/manual(/.*)?|/web/.*|/openapi\.json")
 # Codes are valid once, and this server knows no identity provider.
 REJECTIONS = {
     "signIn": HTTPStatus.UNAUTHORIZED,
