@@ -264,6 +264,7 @@ def _api_resource_discovery_for_kind(kind: ResourceKind) -> dict[str, Any]:
 
 
 def _api_resource_list_entries_for_kind(kind: ResourceKind) -> Iterable[dict[str, Any]]:
+    is_stored = "watch" in kind.verbs and "delete" in kind.verbs
     yield {
         "name": kind.resource,
         "singularName": kind.singular,
@@ -272,7 +273,7 @@ def _api_resource_list_entries_for_kind(kind: ResourceKind) -> Iterable[dict[str
         "verbs": kind.verbs,
         **({"shortNames": kind.short_names} if kind.short_names else {}),
         **({"categories": kind.categories} if kind.categories else {}),
-        **({"storageVersionHash": _storage_version_hash(kind)} if "watch" in kind.verbs else {}),
+        **({"storageVersionHash": _storage_version_hash(kind)} if is_stored else {}),
     }
     for subresource in kind.subresources.values():
         group, version = _split_api_version(subresource.api_version)
