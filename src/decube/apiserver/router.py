@@ -77,11 +77,11 @@ if TYPE_CHECKING:
     from decube.access.control import AlwaysOnGuard
     from decube.apiserver.aggregation.aggregator import Aggregator
     from decube.apiserver.handlers.aggregated import AggregatedApiHandler
+    from decube.apiserver.handlers.job_resources import JobResourceHandler
     from decube.apiserver.handlers.machine_join import MachineRegistrar
     from decube.apiserver.health import ApiServerReadinessTracker
     from decube.apiserver.http.request import ApiRequest
     from decube.apiserver.identity.signers import NodeCertificateSigner
-    from decube.apiserver.job_resources.handler import JobResourceHandler
     from decube.apiserver.policy_addresses.publisher import NetworkPolicyPeerIpPublisher
     from decube.apiserver.streaming.agent_connections import AgentConnectionBroker
     from decube.kit.clock import Clock
@@ -190,9 +190,11 @@ class Router:
 
     def serve_jobs(self, source: JobResources) -> None:
         """Add the group `jobs.decube.io`."""
-        from decube.apiserver.job_resources import handler  # noqa: PLC0415 - only with jobs
+        from decube.apiserver.handlers import job_resources  # noqa: PLC0415 - only with jobs
 
-        self._jobs = handler.JobResourceHandler(source, self._catalogue, self.access, self._clock)
+        self._jobs = job_resources.JobResourceHandler(
+            source, self._catalogue, self.access, self._clock
+        )
         self._published_kinds = self._jobs.catalogue
         self._discovery = DiscoveryHandler(self._published_kinds, self._aggregator)
 
