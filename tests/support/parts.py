@@ -27,7 +27,8 @@ PARTS: Final = {
     "nodes": "containers agent host_network dns service_proxy network_policies policies node_state "
     "runtime_reports",
     "apiserver": "conformance/orchestrator apiserver registry kube",
-    "orchestrator": "orchestrator controllers scheduler reconcile conformance_lab transfer",
+    "orchestrator": "orchestrator controllers scheduler reconcile conformance_lab transfer "
+    "images cluster_images",
     "jobs": "jobs executor",
     "etcd-clusters": "etcd_clusters growth",
     "web": "web",

@@ -189,6 +189,7 @@ TOOLS: Final[dict[str, Tool]] = {
     "qemu": _debian("qemu-system-x86", "qemu-system-x86_64"),
     "qemu for arm64": _debian("qemu-user-static", "qemu-aarch64-static"),
     "binutils for arm64": _debian("binutils-aarch64-linux-gnu", "aarch64-linux-gnu-strip"),
+    "buildah": _debian("buildah netavark", "buildah"),
     "bwrap": _debian("bubblewrap", "bwrap"),
     "PostgreSQL": Tool(
         lambda: next(Path("/usr/lib/postgresql").glob("*/bin/postgres"), None),

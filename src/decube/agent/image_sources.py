@@ -26,8 +26,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
+    from decube.agent.cluster_images import ClusterImagePuller
     from decube.agent.node_state.problems import NodeProblemTracker
     from decube.agent.options import AgentOptions
+    from decube.client.kubernetes.client import KubernetesClient
     from decube.containers.client import ContainerRuntime
     from decube.kit.clock import Clock
 
@@ -54,12 +56,15 @@ class ImageRegistryAndArchiveManager:
 
     def __init__(
         self,
+        api: KubernetesClient,
         runtime: ContainerRuntime,
         options: AgentOptions,
         problems: NodeProblemTracker,
         clock: Clock,
     ) -> None:
         self.puller = ImagePuller(runtime, options.registries)
+        self._api = api
+        self._cluster_puller: ClusterImagePuller | None = None
         self._runtime = runtime
         self._problems = problems
         self._clock = clock
@@ -72,6 +77,14 @@ class ImageRegistryAndArchiveManager:
         self._errors: dict[Path, str] = {}
         self._has_imported = asyncio.Event()
 
+    async def pull_cluster_image(self, namespace: str, image: str, *, is_present: bool) -> None:
+        """Pull one of the cluster's images for a pod of a namespace. Raises `DecubeError`."""
+        from decube.agent import cluster_images  # noqa: PLC0415 - only with such images
+
+        if self._cluster_puller is None:
+            self._cluster_puller = cluster_images.ClusterImagePuller(self._api, self._runtime)
+        await self._cluster_puller.pull(namespace, image, is_present=is_present)
+
     def images_exempt_from_gc(self) -> list[str]:
         """Return the images imported from archives, which image garbage collection must keep."""
         return [name for entry in self._imports.values() for name in entry.names]
@@ -81,7 +94,18 @@ class ImageRegistryAndArchiveManager:
         await wait_at_most(self._has_imported.wait(), _START_WAIT_S_MAX)
 
     async def watch_registry_config_file(self, on_change: Callable[[], None]) -> None:
-        """Apply each change of the image registry configuration file until cancelled."""
+        """Apply each change of the image registry configuration file until cancelled.
+
+        The port for the cluster's images closes with this task.
+        """
+        try:
+            await self._apply_registry_config_changes(on_change)
+        finally:
+            if self._cluster_puller is not None:
+                self._cluster_puller.close()
+                self._cluster_puller = None
+
+    async def _apply_registry_config_changes(self, on_change: Callable[[], None]) -> None:
         applied = self.puller.applied_version
         while True:
             await self.puller.refresh()

@@ -200,7 +200,7 @@ class _NodeAgent:
         )
         self._csi = CsiVolumePlugin(api, references, options, clock)
         self._local_volumes = LocalPathVolumeManager(api, options.name, options.data, problems)
-        self._image_sources = ImageRegistryAndArchiveManager(runtime, options, problems, clock)
+        self._image_sources = ImageRegistryAndArchiveManager(api, runtime, options, problems, clock)
         self.node = PodWorkerDependencies(
             api,
             runtime,

@@ -58,6 +58,7 @@ from decube.apiserver.job_resources.kinds import JOBS_PATH
 from decube.apiserver.openapi.handler import openapi_v3_response
 from decube.apiserver.streaming.handler import AGENTS_PATH, STREAMING_SUBRESOURCES, PodStreamHandler
 from decube.apiserver.tables.convertor import partial_object_metadata
+from decube.images.references import IMAGES_PATH
 from decube.kit.architecture import cpu_architecture
 from decube.kit.cohorts import next_stage
 from decube.kit.durations import parse_duration
@@ -84,6 +85,7 @@ if TYPE_CHECKING:
     from decube.apiserver.identity.signers import NodeCertificateSigner
     from decube.apiserver.policy_addresses.publisher import NetworkPolicyPeerIpPublisher
     from decube.apiserver.streaming.agent_connections import AgentConnectionBroker
+    from decube.images.server.service import ImageService
     from decube.kit.clock import Clock
     from decube.kube.usage.reports import ResourceUsageCache
     from decube.model.job_resources import JobResources
@@ -148,6 +150,8 @@ class Router:
         self.watch_caches = watch_caches
         self._catalogue = self._published_kinds = watch_caches.catalogue
         self._jobs: JobResourceHandler | None = None
+        self._images: Callable[[], ImageService] | None = None
+        self._listers = listers
         self._clock = clock
         self._definitions = watch_caches.definitions
         accounts = ServiceAccountAuthenticator(
@@ -197,6 +201,10 @@ class Router:
         )
         self._published_kinds = self._jobs.catalogue
         self._discovery = DiscoveryHandler(self._published_kinds, self._aggregator)
+
+    def serve_images(self, service: Callable[[], ImageService]) -> None:
+        """Add the paths of the cluster's images."""
+        self._images = service
 
     async def route(  # noqa: C901, PLR0911 - the steps of a request, in their order
         self, request: ApiRequest
@@ -313,6 +321,8 @@ class Router:
             await self._flow_control.admit(request, user)
             handler = self.diagnosis if request.path.startswith(WHY_PATH) else self.history
             return await handler.handle(user, request)
+        if request.path.startswith(IMAGES_PATH) and self._images is not None:
+            return await self._route_image_request(self._images, request)
         if request.path.startswith(AGENTS_PATH):
             user = await self.access.authenticate_request(request)
             return await self._pod_streams.handle_request_from_node_agent(user, request)
@@ -322,6 +332,17 @@ class Router:
         if (request.method, request.path) == ("GET", RESERVED_ADDRESSES_PATH):
             return await self._reserved_addresses.handle(request)
         return await self._node_join.handle(request)
+
+    async def _route_image_request(
+        self, service: Callable[[], ImageService], request: ApiRequest
+    ) -> Response | HijackedResponse:
+        user = await self.access.authenticate_request(request)
+        await self._flow_control.admit(request, user)
+        from decube.apiserver.handlers import images  # noqa: PLC0415 - only with images
+
+        return await images.ImageHandler(service(), self.access, self._listers).handle(
+            user, request
+        )
 
     def _build_write_options(
         self, target: ResourceRequest, request: ApiRequest, user: User

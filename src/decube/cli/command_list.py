@@ -49,6 +49,7 @@ _COMMANDS: Final = {
             "orchestrator.delete",
             "Delete objects, and wait until they are gone, for at most 10 minutes.",
         ),
+        "images": ("images", "Store images in the cluster, without a registry."),
         "addons": ("addons.commands", "Install components such as an ingress controller."),
     },
     "Inspect and debug": {

@@ -152,7 +152,7 @@ async def open_application(
     orchestrator = None
     if settings.orchestrator.enabled:
         orchestrator = await _create_orchestrator(node, dependencies, real_pods, access_part, jobs)
-        parts += (orchestrator.part, orchestrator.connection_details)
+        parts += (orchestrator.part, orchestrator.connection_details, orchestrator.images)
         if settings.security.issue_certificates:
             await listeners.use_issued_certificate(orchestrator)
     metrics.register(listeners.port_metrics)

@@ -20,6 +20,7 @@ from decube.apiserver.identity.renewal import CertificateRenewer
 from decube.client.destination import ServerAddress
 from decube.config.reserved_addresses import reserved_addresses_of_server
 from decube.daemon.cluster_networks import confirm_networks
+from decube.daemon.images import ImagesPart
 from decube.daemon.joining import MachineRegistrar
 from decube.daemon.node_state import with_scheme
 from decube.daemon.own_address import ServerAddressTracker
@@ -137,6 +138,7 @@ class Orchestrator:
         if settings.manifests_dir:
             directory, name = Path(settings.manifests_dir), node.settings.node.id
             node.part_problems.append(self.part.add_manifest_applier_task(directory, name))
+        self.images = ImagesPart(node, store, data_directory, self.part)
         self._create_listener()
 
     def _create_listener(self) -> None:
@@ -146,7 +148,9 @@ class Orchestrator:
         options = ListenerOptions(
             listen=self._listen, limits=CONNECTION_LIMITS, budget=budget, certificate=certificate
         )
-        api = PeerFileServer(self.part.api, self._directory, node.settings)
+        api = PeerFileServer(
+            self.part.api, self._directory, node.settings, lambda: self.images.service
+        )
         self._listener = HttpListener(api, options)
         self._peer_files = PeerFileClients(self.part.servers, certificate)
         node.peer_directories = self._peer_files.current

@@ -43,6 +43,11 @@ def format_reference(namespace: str, name: str, digest: str) -> str:
     return f"{_PREFIX}{namespace}/{name}@{digest}"
 
 
+def is_cluster_image(image: str) -> bool:
+    """Return whether an image's name has the host of the cluster's images."""
+    return image.startswith(_PREFIX)
+
+
 def find_references(content: bytes) -> set[tuple[str, str]]:
     """Return the namespace and digest of each reference in a text, such as a stored object."""
     return {
@@ -52,4 +57,4 @@ def find_references(content: bytes) -> set[tuple[str, str]]:
 
 def owning_namespaces(names: Iterable[str]) -> set[str]:
     """Return the namespaces that own an image with these names; none for a registry's image."""
-    return {name.split("/")[1] for name in names if name.startswith(_PREFIX)}
+    return {name.split("/")[1] for name in names if is_cluster_image(name)}

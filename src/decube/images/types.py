@@ -12,6 +12,7 @@ CHUNK_BYTES: Final = 1 << 20
 """The most that one request uploads, before compression."""
 MANIFEST_MEDIA_TYPE: Final = "application/vnd.oci.image.manifest.v1+json"
 Digest = Annotated[str, msgspec.Meta(pattern=rf"\A{DIGEST}\Z")]
+ImageStatus = Literal["Ready", "Degraded", "Missing", "Recovered", "Orphaned"]
 
 
 class ImageRecord(msgspec.Struct, frozen=True, kw_only=True):
@@ -32,6 +33,7 @@ class ImageRecord(msgspec.Struct, frozen=True, kw_only=True):
     pushed_at: float
     used_at: float
     updated_at: float
+    is_unused: bool = False
     is_removed: bool = False
     is_recovered: bool = False
 
@@ -46,7 +48,7 @@ class ImageSummary(msgspec.Struct, frozen=True, kw_only=True):
     platform: str
     size_bytes: int
     copies: int
-    status: Literal["Ready", "Degraded", "Missing", "Recovered", "Orphaned"]
+    status: ImageStatus
     pushed_at: str
     used_at: str
 

@@ -51,6 +51,8 @@ NAMESPACES_PREFIX: Final = b"/decube/kubernetes/core/namespaces/"
 """The orchestrator's namespaces: if such keys exist, the store is guarded."""
 API_SERVERS_PREFIX: Final = b"/decube/kubernetes/servers/"
 """The address of each live server that runs the orchestrator."""
+IMAGES_PREFIX: Final = b"/decube/images/"
+"""The records of the images that servers store."""
 LEADER_KEY: Final = b"/decube/leader"
 """The leader election key of a store that several servers share."""
 

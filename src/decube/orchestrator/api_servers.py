@@ -131,7 +131,7 @@ class PeerApiServerTracker:
                         self._own_info, self._is_leader(), self._own_reserved
                     )
                     await self._publish_own_address(self.own, record)
-                    await self._refresh_cached_server_list()
+                    await self.refresh_cached_server_list()
                 except DecubeError as error:
                     _log.debug("other servers cannot be found now", error=error.message)
             await self._clock.sleep(_RENEWAL_S)
@@ -159,7 +159,7 @@ class PeerApiServerTracker:
         await self._store.txn(Txn(success=rows))
         self.lease, self._published = lease, record
 
-    async def _refresh_cached_server_list(self) -> None:
+    async def refresh_cached_server_list(self) -> None:
         """Refresh the cached list of API servers from what they have published in the store."""
         started_s = self._clock.monotonic_s()
         results = (await self._store.txn(_READ_SERVERS)).results

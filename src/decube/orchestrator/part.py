@@ -135,7 +135,8 @@ class KubernetesControlPlanePart(Part):
         router = self._new_api_router(guard, links, registrar)
         self._revision_times = router.history.revision_times
         self._diagnosis = router.diagnosis
-        self._serve_jobs = router.serve_jobs
+        self._serve_jobs, self.serve_images = router.serve_jobs, router.serve_images
+        self.served_kinds = self._listers.served_kinds
         self.api = KubernetesApi(router, Auditor(guard), drain)
         self.flat_pods = RestApiPodWriter(router.access, registry, self._watch_caches)
         self.role_store = QuotaEnforcingRoleStore(store, registry.quotas)

@@ -46,6 +46,7 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "decube apply -f examples/runbooks/restart": "it restarts machines; see "
         "tests/integration/jobs/test_restart_runbook.py",
     },
+    "images.md": {"": "it needs a builder; see tests/integration/cluster_images/test_nodes.py"},
     "runbooks.md": {
         "vault auth": "it needs a Vault; see tests/integration/programs/test_vault_login.py",
     },

@@ -47,6 +47,7 @@ _DECUBE_VIEW: Final = (
     _rule(READ, DECUBE, "clusters", "executors", "jobs", "leases", "replication", "runs"),
     _rule(READ, DECUBE, "runs/files", "runs/log", "schedules", "snapshots", "triggers"),
     _rule(READ, DECUBE, "jobsources"),
+    _rule(("list",), DECUBE, "images"),
     _rule(("get",), DECUBE, "metrics", "nodeinfo"),
     # In Kubernetes, metrics-server adds these to `view`.
     _rule(READ, "metrics.k8s.io", "nodes", "pods"),
@@ -56,6 +57,7 @@ _DECUBE_EDIT: Final = (
     _rule(("create",), DECUBE, "runs/approve", "runs/files", "runs/reject"),
     _rule(("create",), DECUBE, "jobsources/sync", "snapshots"),
     _rule(("get",), DECUBE, "snapshots/verify"),
+    _rule(("create", "delete", "get"), DECUBE, "images"),
 )
 _DECUBE_ADMIN: Final = (
     _rule(WRITE, DECUBE, "clusters", "executors", "jobs", "replication", "snapshots"),

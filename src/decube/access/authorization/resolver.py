@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 _CACHE_ENTRIES_MAX: Final = 4096
 _HINT_BINDINGS_MAX: Final = 10
 _NAMESPACED: Final = (
-    *("pods", "jobs", "jobs/secrets", "schedules", "triggers"),
+    *("pods", "jobs", "jobs/secrets", "schedules", "triggers", "images"),
     *("jobsources", "jobsources/sync", "sharedsecrets", "vaultsecrets"),
     *(kind.resource for kind in RBAC_KINDS if kind.is_namespaced),
 )

@@ -9,6 +9,7 @@ from decube.agent.references import CACHE_REFRESH_S_MAX
 from decube.agent.runtime.state import ContainerStartError
 from decube.containers.image_names import REFERENCE, pull_failure_reason
 from decube.containers.registries.docker_config import find_credentials
+from decube.images.references import is_cluster_image, owning_namespaces
 from decube.kit.errors import DecubeError, Unavailable
 from decube.kube.metadata import namespace_of, uid_of
 
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     from decube.agent.image_sources import ImageRegistryAndArchiveManager
     from decube.agent.references import PodReferencedObjectReader
     from decube.containers.client import ContainerRuntime
+    from decube.containers.types import Image
     from decube.kit.clock import Clock
     from decube.kube.api import Container, ImageVolumeSource, Pod
 
@@ -68,6 +70,16 @@ class ImageManager:
 
     async def ensure_image_exists(self, pod: Pod, container: Container) -> None:
         """Pull a container's image as `imagePullPolicy` requires. Raises `ContainerStartError`."""
+        await self._pull_if_needed(pod, container)
+        # An id, or a digest at another registry, also finds an image in the runtime's cache.
+        name, image = container["name"], container["image"]
+        found = await self._runtime.images.find(image)
+        if found is not None and not _may_use(pod, image, found):
+            message = f'Container image "{image}" belongs to another namespace'
+            self._events.record_pod_event(pod, "Failed", message, container=name, is_warning=True)
+            raise ContainerStartError(name, "ErrImagePull", message, _BACKOFF_MAX_S)
+
+    async def _pull_if_needed(self, pod: Pod, container: Container) -> None:
         name, image = container["name"], container["image"]
         policy = container.get("imagePullPolicy", "IfNotPresent")
         is_present = await self._runtime.images.find(image) is not None
@@ -86,6 +98,9 @@ class ImageManager:
                 pod, "ErrImageNeverPull", message, container=name, is_warning=True
             )
             raise ContainerStartError(name, "ErrImageNeverPull", message, _BACKOFF_INITIAL_S)
+        if is_cluster_image(image):
+            await self._pull_image_with_backoff(pod, name, image, is_present=is_present)
+            return
         if is_present and policy != "Always":
             message = f'Container image "{image}" already present on machine'
             self._events.record_pod_event(pod, "Pulled", message, container=name)
@@ -102,7 +117,9 @@ class ImageManager:
         image = await self._runtime.images.find(reference)
         return reference if image is None else image.id
 
-    async def _pull_image_with_backoff(self, pod: Pod, name: str, image: str) -> None:
+    async def _pull_image_with_backoff(
+        self, pod: Pod, name: str, image: str, *, is_present: bool = False
+    ) -> None:
         by_image = self._backoffs.setdefault(uid_of(pod), {})
         failures, retry_at_s, last_error = by_image.get(image, _PullBackoff())
         remaining_s = retry_at_s - self._clock.monotonic_s()
@@ -112,8 +129,12 @@ class ImageManager:
             raise ContainerStartError(name, "ImagePullBackOff", message, remaining_s)
         self._events.record_pod_event(pod, "Pulling", f'Pulling image "{image}"', container=name)
         try:
-            credentials = find_credentials(await self.get_pull_secrets(pod), image)
-            await self._sources.puller.pull(image, credentials)
+            if is_cluster_image(image):
+                namespace = namespace_of(pod)
+                await self._sources.pull_cluster_image(namespace, image, is_present=is_present)
+            else:
+                credentials = find_credentials(await self.get_pull_secrets(pod), image)
+                await self._sources.puller.pull(image, credentials)
         except DecubeError as error:
             backoff_s = min(_BACKOFF_INITIAL_S * 2 ** min(failures, _DOUBLINGS_MAX), _BACKOFF_MAX_S)
             reason = pull_failure_reason(error.message)
@@ -151,3 +172,9 @@ class ImageManager:
                 if name not in cached:
                     raise
         return list(cached.values())
+
+
+def _may_use(pod: Pod, name: str, image: Image) -> bool:
+    """Return whether an image is a registry's, or is named as one of the pod's namespace."""
+    owners = owning_namespaces(image.names)
+    return not owners or (is_cluster_image(name) and namespace_of(pod) in owners)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, cast
 import msgspec
 
 from decube.apiserver.http.request_info import ResourceRequest
+from decube.images.references import find_references
 from decube.kube.kinds import (
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
@@ -225,7 +226,14 @@ class NodeAuthorizer:
 
 def _references_of_cached_pod(entry: Entry[IndexedObjectFields]) -> tuple[_Reference, ...]:
     """Index a pod, because a changed role reauthorizes the watch of each ConfigMap and Secret."""
-    return tuple(objects_referenced_by_pod(msgspec.json.decode(entry.row.value)))
+    content = entry.row.value
+    pod = msgspec.json.decode(content)
+    images = (
+        ("images.decube", namespace, digest)
+        for namespace, digest in find_references(content)
+        if namespace == pod["metadata"]["namespace"]
+    )
+    return (*objects_referenced_by_pod(pod), *images)
 
 
 def _is_node_scoped_list_or_watch(

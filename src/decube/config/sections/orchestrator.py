@@ -104,6 +104,16 @@ class OrchestratorSettings(Section, frozen=True, kw_only=True):
             read_reserved_port,
         ),
     ] = (str(SSH_PORT),)
+    image_bytes_max: Annotated[
+        int, integer_setting("Maximum size of an image of `decube images`, without compression.")
+    ] = 4 << 30
+    image_quota_bytes: Annotated[
+        int, integer_setting("Disk space for the images of one namespace, on each server.")
+    ] = 20 << 30
+    image_retention: Annotated[
+        Duration,
+        Meta(description="Time after which an image that no object names is removed. 0: never."),
+    ] = parse_duration("168h")
     manifests_dir: Annotated[
         str,
         path_setting(

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Sequence
 
+    from decube.images.types import ImageRecord
     from decube.model.servers import ServerInfo
     from decube.orchestrator.api_servers import PeerApiServerTracker
     from decube.serving.certificate import LoadedCertificate, ServerCertificate
@@ -119,6 +120,14 @@ class PeerFileClient:
         response = await self._send(request, _TIMEOUT_S + 2 * PROBE_S_MAX)
         return msgspec.json.decode(response, type=list[LocationFault])
 
+    async def copy_image(self, record: ImageRecord, *, is_stored: bool) -> None:
+        """Let the server fetch an image from the others."""
+        timeout_s = 10 * _TIMEOUT_S + sum(record.blobs.values()) / _BYTES_PER_S_MIN
+        try:
+            await self._send(protocol.CopyImage(record, is_stored), timeout_s)
+        except Unavailable as error:
+            raise Unavailable(f"server {self.name}: {error.details['cause']}") from error
+
     def close(self) -> None:
         """Close the idle connections."""
         self._http.close()
@@ -145,6 +154,7 @@ class PeerFileClient:
         return Unavailable(
             f"cannot read the logs and snapshots on server {self.name}: {reason}",
             reason=PEER_UNREACHABLE,
+            cause=reason,
             hint="try again; with a bucket or a shared directory in snapshot.location and "
             "jobs.log_location, they do not depend on one server",
         )

@@ -6,6 +6,8 @@ from typing import Annotated, Final
 
 import msgspec
 
+from decube.images.types import ImageRecord
+
 PATH: Final = "/decube/v1/server-files"
 READ_BYTES_MAX: Final = 32 << 20
 KEYS_MAX: Final = 500
@@ -13,7 +15,7 @@ KEYS_MAX: Final = 500
 Key = Annotated[
     str,
     msgspec.Meta(
-        pattern=r"\A(snapshots|job-logs|job-files)(/[A-Za-z0-9][A-Za-z0-9._-]{0,200}){0,3}\Z"
+        pattern=r"\A(snapshots|job-logs|job-files|images)(/[A-Za-z0-9][A-Za-z0-9._-]{0,200}){0,3}\Z"
     ),
 ]
 """A path below the folders that servers share. No other file of a server can be named."""
@@ -60,4 +62,11 @@ class ProbeLocations(msgspec.Struct, frozen=True, tag=True):
     folders: tuple[str, ...]
 
 
-FileRequest = Read | Find | ListFolders | ListObjects | Delete | ProbeLocations
+class CopyImage(msgspec.Struct, frozen=True, tag=True):
+    """Asks to fetch the blobs of an image, and to save its record if the image `is_stored`."""
+
+    record: ImageRecord
+    is_stored: bool
+
+
+FileRequest = Read | Find | ListFolders | ListObjects | Delete | ProbeLocations | CopyImage

@@ -1,4 +1,4 @@
-"""Serves this server's job logs and snapshots to the other servers."""
+"""Serves this server's job logs, snapshots and images to the other servers."""
 
 from __future__ import annotations
 
@@ -18,11 +18,12 @@ from decube.kit.errors import DecubeError, Denied, Invalid, status_codes_for_err
 from decube.serving.rest.transport.connection import certificate_of
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable
+    from collections.abc import Awaitable, Callable
     from pathlib import Path
 
     from decube.apiserver.app import KubernetesApi
     from decube.config.settings import Settings
+    from decube.images.server.service import ImageService
     from decube.serving.rest.asgi import Message, Receive, Scope, Send
 
 _BODY_BYTES_MAX: Final = 1 << 20
@@ -32,7 +33,14 @@ _DECODER: Final = msgspec.json.Decoder(protocol.FileRequest)
 class PeerFileServer:
     """An ASGI application that serves one path to other servers, and passes on all others."""
 
-    def __init__(self, api: KubernetesApi, data_directory: Path, settings: Settings) -> None:
+    def __init__(
+        self,
+        api: KubernetesApi,
+        data_directory: Path,
+        settings: Settings,
+        images: Callable[[], ImageService],
+    ) -> None:
+        self._images = images
         self._settings = settings
         self._api = api
         self._directory = DirectoryLocation(data_directory)
@@ -52,7 +60,7 @@ class PeerFileServer:
         await send({"type": "http.response.start", "status": status, "headers": headers})
         await send({"type": "http.response.body", "body": body})
 
-    async def _execute(self, request: protocol.FileRequest) -> bytes:
+    async def _execute(self, request: protocol.FileRequest) -> bytes:  # noqa: PLR0911
         directory, encode = self._directory, msgspec.json.encode
         match request:
             case protocol.Read(key, offset, length):
@@ -65,6 +73,9 @@ class PeerFileServer:
                 return encode(await directory.list_objects(prefix))
             case protocol.Delete(keys):
                 await directory.delete(keys)
+                return b""
+            case protocol.CopyImage(record, is_stored):
+                await self._images().copies.fetch(record, is_stored=is_stored)
                 return b""
             case protocol.ProbeLocations():
                 return encode(await respond_to_probe(self._settings, request))

@@ -54,12 +54,13 @@ class Request(NamedTuple):
 
 
 class Response(NamedTuple):
-    """A response with its complete body."""
+    """A response with its complete body, or with the length and chunks of a `stream`."""
 
     status: int = HTTPStatus.OK
     body: bytes = b""
     media_type: str = _JSON
     headers: tuple[tuple[str, str], ...] = ()
+    stream: tuple[int, AsyncGenerator[bytes, None]] | None = None
 
 
 class ServerLimits(NamedTuple):
@@ -114,9 +115,10 @@ class HttpServer:
         self._listeners: list[asyncio.Server] = []
         self._is_closed = False
 
-    async def listen(self, host: str, port: int) -> None:
-        """Serve a TCP port until `close`. Raises `OSError`."""
+    async def listen(self, host: str, port: int) -> int:
+        """Serve a TCP port until `close`, and return its number. Raises `OSError`."""
         self._listeners.append(await asyncio.start_server(self.serve, host, port))
+        return int(self._listeners[-1].sockets[0].getsockname()[1])
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Handle the requests of a connection in order, then close it."""
@@ -171,6 +173,10 @@ class HttpServer:
                 response = await self._handle_request(request)
                 if not isinstance(response, Response):
                     await _stream_json_lines(writer, response, timeout_s)
+                    return
+                if response.stream is not None and request.method != "HEAD":
+                    await _write(writer, _encode_response(response, keep_alive=False), timeout_s)
+                    await _stream_chunks(writer, response.stream[1], timeout_s)
                     return
             keep_alive = request.keep_alive and self._limits.keep_alive
             has_body = request.method != "HEAD"
@@ -241,7 +247,7 @@ class _RequestParser:
 def _encode_response(response: Response, *, keep_alive: bool, has_body: bool = True) -> bytes:
     headers = (
         ("Content-Type", response.media_type),
-        ("Content-Length", str(len(response.body))),
+        ("Content-Length", str(response.stream[0] if response.stream else len(response.body))),
         ("Connection", "keep-alive" if keep_alive else "close"),
         *response.headers,
     )
@@ -253,6 +259,14 @@ async def _write(writer: asyncio.StreamWriter, content: bytes, timeout_s: float)
     writer.write(content)
     async with asyncio.timeout(timeout_s):
         await writer.drain()
+
+
+async def _stream_chunks(
+    writer: asyncio.StreamWriter, chunks: AsyncGenerator[bytes, None], timeout_s: float
+) -> None:
+    async with contextlib.aclosing(chunks):
+        async for chunk in chunks:
+            await _write(writer, chunk, timeout_s)
 
 
 async def _stream_json_lines(

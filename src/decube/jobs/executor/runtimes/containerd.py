@@ -22,6 +22,7 @@ from decube.containers.types import (
     SandboxConfig,
     SecurityOptions,
 )
+from decube.images.references import is_cluster_image, owning_namespaces
 from decube.jobs.executor.runtimes.interface import EXCHANGE, POD_EXCHANGE_PATH
 from decube.jobs.executor.supervisor import secret_files
 from decube.kit.backoff import Backoff, BackoffPolicy
@@ -114,6 +115,14 @@ class ContainerdPod:
     async def prepare(self, note: Callable[[str], None]) -> None:
         """Pull the image if it is absent, or if its tag is `latest`."""
         image = self._request["image"]
+        if not is_cluster_image(image):
+            await self._pull_if_needed(image, note)
+        # An agent on this machine may have left the image of any namespace in the cache.
+        found = await self._runtime.images.find(image)
+        if is_cluster_image(image) or (found is not None and owning_namespaces(found.names)):
+            raise Internal(f"{image} is an image of the cluster: only pods of its namespace run it")
+
+    async def _pull_if_needed(self, image: str, note: Callable[[str], None]) -> None:
         is_present = await self._runtime.images.find(image) is not None
         if is_present and not _has_latest_tag(image):
             return
