@@ -23,7 +23,7 @@ GO_FILES   := $(wildcard tools/peers/*/*.go)
 PEER_FILES := $(filter-out tools/peers/kubestorage/% tools/peers/kubetypes/% tools/peers/copier/% \
   tools/peers/tikv/% tools/peers/controller_runtime/% tools/peers/metrics_server/% \
   tools/peers/kubesim/%,$(GO_FILES))
-TEST_PROGRAMS := promtool kubernetes newer-python peers store-under-test
+TEST_PROGRAMS := tools/peers/bin/pebble promtool kubernetes newer-python peers store-under-test
 QUICK_TESTS := tests/unit tests/property
 TOUR       := tests/integration/tour/test_readme.py::test_the_tour_prints_the_shown_output
 # All others but those of `make check`.
@@ -423,6 +423,12 @@ tools/peers/bin/critest: tools/peers/critest/go.mod tools/peers/critest/go.sum
 	  go test -c -vet=off -ldflags="-s -w" -o ../bin/critest sigs.k8s.io/cri-tools/cmd/critest; fi
 
 # The conformance suite of HTTP/2, for `make test-slow` only.
+# An ACME CA for tests, and its name server.
+tools/peers/bin/pebble: tools/peers/pebble/go.mod tools/peers/pebble/go.sum
+	@if ! command -v go >/dev/null; then \
+	  echo "peers: go is not installed, so tests of ACME will be skipped"; \
+	else cd tools/peers/pebble && go build -o ../bin/ tool && touch ../bin/pebble; fi
+
 tools/peers/bin/h2spec: tools/peers/h2spec/go.mod tools/peers/h2spec/go.sum
 	@if ! command -v go >/dev/null; then \
 	  echo "peers: go is not installed, so h2spec will be skipped"; \

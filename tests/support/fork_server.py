@@ -23,7 +23,7 @@ from typing import Any, NoReturn
 
 MESSAGE_BYTES_MAX = 1 << 18
 # These stay imports on demand: they start threads, or are large and rarely used.
-NOT_PRELOADED = ("obstore", "botocore")
+NOT_PRELOADED = ("obstore", "botocore", "acme", "requests")
 
 
 def preload() -> None:

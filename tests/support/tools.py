@@ -215,6 +215,7 @@ TOOLS: Final[dict[str, Tool]] = {
     "promtool": Tool(_program(_PEERS / "bin" / "promtool", "promtool"), "make promtool"),
     **_made("kubernetes", _BY_CONDA, "kubectl", "helm", "k9s", "kubelet", "kube-apiserver"),
     **_made("kubernetes", _BY_CONDA, "kube-controller-manager", "kube-scheduler"),
+    **_built("install Go, then: make tools/peers/bin/pebble", "pebble", "pebble-challtestsrv"),
     **_made("programs", "make programs", "coredns", "psql", "traefik", "vault"),
     **_made("patroni", "make programs", "patroni", "patronictl"),
     "java": _debian("default-jdk", "java"),

@@ -402,6 +402,11 @@ class AlwaysOnGuard:
         return self._access.audit
 
     @property
+    def is_access_controlled(self) -> bool:
+        """Whether the server's other APIs also require credentials."""
+        return self._access.is_on
+
+    @property
     def policy_version(self) -> int | None:
         """A counter for invalidating cached decisions; see `Authorizer.version`."""
         authorizer = self._access.authorizer

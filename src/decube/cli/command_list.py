@@ -51,6 +51,7 @@ _COMMANDS: Final = {
         ),
         "images": ("images", "Store images in the cluster, without a registry."),
         "addons": ("addons.commands", "Install components such as an ingress controller."),
+        "https": ("https.commands", "Get certificates for Ingresses, and publish the web page."),
     },
     "Inspect and debug": {
         "get": ("orchestrator.get", "Show objects of the orchestrator, like `kubectl get`."),

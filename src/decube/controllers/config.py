@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from decube.apiserver.aggregation.aggregator import Aggregator
+    from decube.apiserver.identity.ingress import IngressIdentity
     from decube.apiserver.identity.signers import UserCertificateSigner
     from decube.apiserver.identity.token_key import TokenSigningKey
     from decube.controllers.endpoints.kubernetes_service import ApiServerAddress
@@ -40,6 +41,9 @@ class ControllerConfig:
     networks: ClusterNetworks = DEFAULT_NETWORKS
     reserved: Callable[[], ReservedAddressSet] = ReservedAddressSet
     namespace_content: NamespaceContent | None = None
+    ingress_identity: IngressIdentity
+    web_urls: Callable[[], Sequence[str] | None] = tuple
+    """The URLs of the servers' REST ports, the leader's first; None while access control is off."""
 
     @property
     def service_account_ca_bundle(self) -> str:

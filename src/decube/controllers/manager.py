@@ -17,6 +17,8 @@ from decube.controllers.disruption import DisruptionController, StalePodDisrupti
 from decube.controllers.endpoints.controller import EndpointSliceController
 from decube.controllers.endpoints.mirroring import EndpointSliceMirroringController
 from decube.controllers.garbage_collector.controller import GarbageCollectorController
+from decube.controllers.https.certificates import IngressCertificateController
+from decube.controllers.https.routes import IngressRouteController
 from decube.controllers.job.controller import JobController, JobPodFinalizerController
 from decube.controllers.load_balancer import NodeIpLoadBalancerController
 from decube.controllers.namespace.controller import NamespaceController
@@ -79,6 +81,8 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         HorizontalPodAutoscalerController(
             MetricsClient(config.usage, config.aggregator, caches.catalogue)
         ),
+        IngressCertificateController(config.ingress_identity, config.web_urls),
+        IngressRouteController(config.ca_certificate, config.web_urls),
         JobController(),
         JobPodFinalizerController(),
         NodeIpLoadBalancerController(config.reserved),

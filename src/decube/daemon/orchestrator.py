@@ -151,7 +151,7 @@ class Orchestrator:
         api = PeerFileServer(
             self.part.api, self._directory, node.settings, lambda: self.images.service
         )
-        self._listener = HttpListener(api, options)
+        self._listener = HttpListener(self.part.with_well_known_paths(api), options)
         self._peer_files = PeerFileClients(self.part.servers, certificate)
         node.peer_directories = self._peer_files.current
 

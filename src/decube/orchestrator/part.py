@@ -13,6 +13,7 @@ from decube.apiserver.app import KubernetesApi
 from decube.apiserver.audit import Auditor
 from decube.apiserver.health import ApiServerReadinessTracker, ControlPlaneHealthReporter
 from decube.apiserver.identity.files import ClusterSecretAndCa, derive_cluster_ca
+from decube.apiserver.identity.ingress import IngressIdentity
 from decube.apiserver.identity.revocations import TokenRevocationCache
 from decube.apiserver.identity.signers import NodeCertificateSigner, UserCertificateSigner
 from decube.apiserver.identity.token_key import derive_token_signing_key
@@ -37,6 +38,7 @@ from decube.orchestrator.object_fields import ObjectFields
 from decube.orchestrator.options import DEFAULT_OPTIONS, SCHEDULER, ControlPlaneOptions
 from decube.orchestrator.renewal_forwarding import LeaseRenewalForwarder
 from decube.orchestrator.run_accounts import RunAccounts
+from decube.orchestrator.well_known import WellKnownPaths
 from decube.reconcile.supervisor import Supervisor
 from decube.registry.cache.listers import ObjectLister
 from decube.registry.cache.watch_caches import WatchCacheManager
@@ -173,6 +175,15 @@ class KubernetesControlPlanePart(Part):
             registrar=registrar,
             is_store_remote=self._is_store_remote,
         )
+
+    def with_well_known_paths(self, api: ASGIApp) -> ASGIApp:
+        """Add the public paths of the Kubernetes port: ACME challenges and the Ingress CA."""
+        return WellKnownPaths(api, self._watch_caches, IngressIdentity(self._identity.secret))
+
+    def _web_urls(self) -> list[str] | None:
+        if not self._guard.is_access_controlled:
+            return None
+        return [info.address for info in self.servers.cached_running_servers() if info.address]
 
     def object_fields(self) -> ObjectFields:
         """Return what lists the computed choices of jobs."""
@@ -318,6 +329,8 @@ class KubernetesControlPlanePart(Part):
             node_grace_s=self._node_grace_s,
             networks=self._networks,
             namespace_content=self.namespace_content,
+            ingress_identity=IngressIdentity(self._identity.secret),
+            web_urls=self._web_urls,
             reserved=self._reserved.current if self._reserved else ReservedAddressSet,
         )
         controllers = new_api_server_controllers(self._watch_caches, config)

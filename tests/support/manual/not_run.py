@@ -25,7 +25,6 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
     },
     "addons.md": {
         "decube addons": "it pulls images; see tests/integration/containers/test_ingress_addon.py",
-        "kubectl create secret tls": "it needs the certificate of the reader's domain",
         "docker pull": _NO_DOCKER,
         "cp shop.yaml": _INSTALLED,
     },
@@ -70,6 +69,10 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
     },
     "jobs-from-git.md": {"": "it needs a Git host; see tests/integration/jobs/test_sources.py"},
     "job-teams.md": {"": "it needs several users; see tests/integration/jobs/test_namespaces.py"},
+    "https.md": {
+        "kubectl create secret tls": "it needs the certificate of the reader's domain",
+        "": "it needs a domain and a public CA; see tests/integration/containers/test_https.py",
+    },
     "install.md": {"sudo sh install.sh": _SIGNED},
     "export.md": {"": "it needs two clusters; see tests/integration/transfer/test_kubernetes.py"},
     "from-kubernetes.md": {

@@ -13,6 +13,7 @@ from tests.support.waiting import WAIT_S_MAX
 
 from decube.apiserver.aggregation.aggregator import Aggregator
 from decube.apiserver.identity.files import derive_cluster_ca
+from decube.apiserver.identity.ingress import IngressIdentity
 from decube.apiserver.identity.signers import UserCertificateSigner
 from decube.controllers.api_server import new_api_server_controllers
 from decube.controllers.config import ControllerConfig
@@ -66,6 +67,7 @@ def all_controllers(
         token_key=shared_token_key(),
         user_certificates=UserCertificateSigner(derive_cluster_ca(_SECRET).signer),
         api_servers=tuple,
+        ingress_identity=IngressIdentity(_SECRET),
         usage=ResourceUsageCache(SystemClock()),
         aggregator=aggregator or new_aggregator(caches),
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from decube.apiserver.diagnosis import cluster, pods, services, workloads
+from decube.apiserver.diagnosis import certificates, cluster, pods, services, workloads
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.apiserver.diagnosis.view import STARTUP_S
 from decube.kube import kinds
@@ -191,7 +191,7 @@ RULES: Final[Mapping[ResourceKind, Callable[[UserScopedLister, Any], Finding | N
     kinds.JOBS: workloads.diagnose_job,
     kinds.PODS: pods.diagnose_pod,
     kinds.SERVICES: services.diagnose_service_and_load_balancer,
-    services.INGRESSES: services.diagnose_ingress,
+    services.INGRESSES: certificates.diagnose_ingress_and_certificates,
     kinds.PERSISTENT_VOLUME_CLAIMS: cluster.diagnose_pvc,
     kinds.HORIZONTAL_POD_AUTOSCALERS: _diagnose_hpa,
     kinds.POD_DISRUPTION_BUDGETS: _diagnose_disruption_budget,

@@ -81,6 +81,7 @@ spec:
         - --providers.kubernetesingress=true
         - --providers.kubernetesingress.allowemptyservices=true
         - --providers.kubernetesingress.ingressendpoint.publishedservice=kube-system/traefik
+        - --providers.file.directory=/etc/traefik/routes
         - --global.checknewversion=false
         - --global.sendanonymoususage=false
         - --log.level=INFO
@@ -105,3 +106,6 @@ spec:
           allowPrivilegeEscalation: false
           readOnlyRootFilesystem: true
           capabilities: {drop: [ALL]}
+        volumeMounts: [{name: routes, mountPath: /etc/traefik/routes, readOnly: true}]
+      # DeCube writes it once an Ingress requests a certificate: redirects and ACME challenges.
+      volumes: [{name: routes, configMap: {name: decube-ingress-routes, optional: true}}]

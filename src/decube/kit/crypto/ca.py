@@ -103,9 +103,13 @@ def derive_additional_root_ca(name: str, secret: str) -> PemKeyPair:
 
     Each name gives an independent CA, whose key reveals nothing about the others.
     """
+    return _deterministic_root_ca(name, derive_additional_key(name, secret))
+
+
+def derive_additional_key(name: str, secret: str) -> ec.EllipticCurvePrivateKey:
+    """Derive an independent key for each name from the secret of `derive_root_ca`."""
     stretched = derive_key(_CA_KEY_SALT, secret).private_numbers().private_value.to_bytes(32)
-    key = _key_from_digest(hmac.digest(stretched, name.encode(), "sha384"))
-    return _deterministic_root_ca(name, key)
+    return _key_from_digest(hmac.digest(stretched, name.encode(), "sha384"))
 
 
 def _deterministic_root_ca(name: str, key: ec.EllipticCurvePrivateKey) -> PemKeyPair:

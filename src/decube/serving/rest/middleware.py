@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 from prometheus_client import Counter, Histogram
 
 from decube.access.web_sessions import SESSION_START
-from decube.kit.errors import DecubeError
+from decube.kit.errors import DecubeError, Denied
 from decube.kit.net.addresses import Address, strip_port
 from decube.model.names import quoted
 from decube.serving.rest.access import RestAccess
@@ -78,6 +78,7 @@ class RestMiddleware:
         self._cors = Cors(options.cors_origins, options.cors_headers)
         self._metrics = RestMetrics(dependencies.metrics)
         self._token_header = options.token_header
+        self._guard = dependencies.guard
         self._access = RestAccess(dependencies.guard)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -106,6 +107,7 @@ class RestMiddleware:
                 headers.setdefault(b"authorization", b"Bearer " + token)
             scope["state"][HEADERS_KEY] = headers
             self._hosts.validate(headers.get(b"host"), scope["http_version"])
+            self._reject_if_published_and_open(headers)
             scope = recorder.scope = await self._resolve_web_session(scope, headers)
             recorder.use_websocket_if_requested()
             if (mounted := self._find_mounted_app(scope)) is not None:
@@ -130,6 +132,11 @@ class RestMiddleware:
                 observed_s = None if recorder.is_stream else duration_s
                 self._metrics.count(scope, recorder.status, observed_s)
                 self._access.record(scope, recorder.status, duration_s, recorder.body)
+
+    def _reject_if_published_and_open(self, headers: Mapping[bytes, bytes]) -> None:
+        """Traefik sets this header, and learns only seconds later that access control is off."""
+        if b"decube-published" in headers and not self._guard.is_on:
+            raise Denied("the web page is published only while access control is on")
 
     async def _resolve_web_session(self, scope: Scope, headers: dict[bytes, bytes]) -> Scope:
         """Replace a web session token by the credential with which the user signed in."""

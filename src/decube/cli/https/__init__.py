@@ -1,0 +1,1 @@
+"""`decube https`: certificates for Ingresses."""

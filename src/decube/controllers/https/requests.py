@@ -1,0 +1,111 @@
+"""Finds the certificates that the Ingresses of a namespace request, and those they may not have."""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from decube.kube.kinds import INGRESSES, NAMESPACES
+from decube.kube.metadata import annotations_of, is_terminating
+from decube.kube.teams.ingresses import covers_host
+from decube.kube.teams.policy import TEAM_LABEL, team_of
+from decube.model import https
+from decube.model.https import CertificateProblem
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping, Sequence
+
+    from decube.controllers.runtime.snapshot import CachedObject, CacheSnapshot
+    from decube.kube.api import Ingress
+
+_HOSTS_MAX: Final = 100
+_MARK: Final = https.ISSUER_KEY.encode()
+
+
+@dataclass(slots=True)
+class CertificateRequest:
+    """A Secret to fill, with the hosts of all Ingresses of the namespace that name it."""
+
+    secret_name: str
+    issuers: set[str] = field(default_factory=set)
+    hosts: list[str] = field(default_factory=list)
+    ingresses: list[Ingress] = field(default_factory=list)
+
+    @property
+    def issuer(self) -> str:
+        """The value of the annotation. A valid request has only one."""
+        return min(self.issuers)
+
+    def record_name(self, namespace_uid: str, directory: str) -> str:
+        """Return the name of its `OrderRecord`, which outlives the Ingress and its Secret."""
+        identity = " ".join((namespace_uid, directory, *self.hosts))
+        return f"decube-acme-{hashlib.sha256(identity.encode()).hexdigest()[:24]}"
+
+
+def mentions_certificates(ingress: CachedObject | None) -> bool:
+    """Return whether an Ingress may have a request or a problem, without decoding it."""
+    return ingress is not None and ingress.raw_json_contains(_MARK)
+
+
+def list_marked_ingresses(snapshot: CacheSnapshot, namespace: str = "") -> list[Ingress]:
+    """Return the Ingresses that `mentions_certificates`, by default of all namespaces."""
+    cached = snapshot.list_undecoded_objects(INGRESSES, namespace or None)
+    return [ingress.decode() for ingress in cached if mentions_certificates(ingress)]
+
+
+def collect_requests(ingresses: Iterable[Ingress]) -> list[CertificateRequest]:
+    """Return the requests of one namespace's Ingresses."""
+    requests: dict[str, CertificateRequest] = {}
+    for ingress in ingresses:
+        issuer = annotations_of(ingress).get(https.ISSUER_KEY)
+        if issuer is None or is_terminating(ingress):
+            continue
+        for tls in ingress["spec"].get("tls") or [{}]:
+            name = tls.get("secretName", "") if tls.get("hosts") else ""
+            request = requests.setdefault(name, CertificateRequest(name))
+            request.issuers.add(issuer)
+            request.hosts = sorted({*request.hosts, *(tls.get("hosts") or ())})
+            request.ingresses.append(ingress)
+    return [requests[name] for name in sorted(requests)]
+
+
+def hosts_of_teams(snapshot: CacheSnapshot) -> dict[str, Sequence[str]]:
+    """Return the host names of each team."""
+    marked = (n for n in snapshot.list_undecoded_objects(NAMESPACES) if TEAM_LABEL in n.labels)
+    return {team.name: team.hosts for n in marked if (team := team_of(n.decode()))}
+
+
+def validate_request(
+    request: CertificateRequest, namespace: str, teams: Mapping[str, Sequence[str]]
+) -> CertificateProblem | None:
+    """Return why a request cannot be fulfilled; None if it can."""
+    name, wildcard = request.secret_name, next((h for h in request.hosts if "*" in h), "")
+    if not request.issuers <= {https.ACME, https.CLUSTER_CA}:
+        cause, step = f"{https.ISSUER_KEY} has an unknown value", "set it to acme or cluster-ca"
+    elif not name:
+        cause, step = "spec.tls needs hosts and a secretName", "add them to each entry"
+    elif len(request.issuers) > 1:
+        cause, step = f"Ingresses want different CAs for the Secret {name}", "use two Secrets"
+    elif len(request.hosts) > _HOSTS_MAX:
+        cause, step = f"the Secret {name} has over {_HOSTS_MAX} hosts", "use several Secrets"
+    elif wildcard and request.issuer == https.ACME:
+        cause, step = f"HTTP-01 cannot prove {wildcard}", "list the names, or use cert-manager"
+    elif host := _find_foreign_host(request.hosts, namespace, teams):
+        cause, step = f"{host} is not a host of this namespace", "see `decube manual teams`"
+    else:
+        return None
+    return CertificateProblem("InvalidCertificateRequest", cause, step)
+
+
+def _find_foreign_host(
+    hosts: Sequence[str], namespace: str, teams: Mapping[str, Sequence[str]]
+) -> str:
+    """Check again what admission has: a team can lose a host, and a wildcard can match one."""
+    others = [host for team, own in teams.items() if team != namespace for host in own]
+    wildcards = {f"*.{host.partition('.')[2]}" for host in others if "*" not in host}
+    for host in hosts:
+        is_own = namespace not in teams or covers_host(teams[namespace], host)
+        if not is_own or covers_host(others, host) or host in wildcards:
+            return host
+    return ""

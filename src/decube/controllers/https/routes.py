@@ -1,0 +1,197 @@
+"""Writes the routes that Ingresses cannot express into a ConfigMap, which Traefik reads as a file.
+
+These are the redirects to HTTPS, the way of ACME challenges to the servers, and the web page. So
+users' Ingresses stay as they are, and a cluster without requests for certificates has no ConfigMap.
+The controller also deletes the order records that nothing has needed for a month.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import urlsplit
+
+import msgspec
+from typing_extensions import override
+
+from decube.controllers.https import requests
+from decube.controllers.https.records import RECORD_LABEL, decode_record, read_account
+from decube.controllers.runtime.controller import Controller
+from decube.controllers.runtime.plan import CreateStep, ReconcilePlan, plan_delete, plan_update
+from decube.controllers.runtime.watches import Watch
+from decube.kit.net.addresses import Address
+from decube.kube.api import ConfigMap, Namespace
+from decube.kube.kinds import CONFIG_MAPS, INGRESSES, NAMESPACES, SECRETS, SERVICES
+from decube.kube.metadata import annotations_of, key_of, name_of, namespace_of, uid_of
+from decube.model import https
+from decube.model.https import ROUTES_CONFIG_MAP, CertificateProblem
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator, Sequence
+
+    from decube.controllers.https.requests import CertificateRequest
+    from decube.controllers.runtime.plan import Step
+    from decube.controllers.runtime.snapshot import CacheSnapshot
+    from decube.kube.api import Ingress
+
+_KEY: Final = ("", https.NAMESPACE)
+_PRIORITY: Final = 1_000_000_000
+"""Above the routes of Ingresses, whose priority is the length of their rule."""
+_HOSTS_PER_ROUTER: Final = 50
+_RESYNC_S: Final = 600.0
+_WEB_POLL_S: Final = 5.0
+_UNUSED_RECORD_S: Final = 30 * 86_400
+_CHALLENGE: Final = r"PathRegexp(`^/\.well-known/acme-challenge/[A-Za-z0-9_-]+$`)"
+
+
+class IngressRouteController(Controller[Namespace]):
+    """Keeps Traefik's file of routes in line with the Ingresses that request certificates."""
+
+    name = "ingress-route-controller"
+    kind = NAMESPACES
+    watches = (
+        Watch(NAMESPACES, lambda changed, _: [_KEY] if changed.key == _KEY else []),
+        Watch(
+            INGRESSES,
+            lambda *_: [_KEY],
+            lambda old, new: any(map(requests.mentions_certificates, (old, new))),
+        ),
+        Watch(CONFIG_MAPS, lambda changed, _: [_KEY] if changed.name == ROUTES_CONFIG_MAP else []),
+    )
+    reads = (SECRETS, SERVICES)
+    workers = 1
+
+    def __init__(self, ca_pem: str, web_urls: Callable[[], Sequence[str] | None]) -> None:
+        self._ca_pem = ca_pem
+        self._web_urls = web_urls
+
+    @override
+    def plan(self, namespace: Namespace, snapshot: CacheSnapshot) -> ReconcilePlan:
+        if name_of(namespace) != https.NAMESPACE:
+            return ReconcilePlan()
+        current = snapshot.get(CONFIG_MAPS, https.NAMESPACE, ROUTES_CONFIG_MAP)
+        valid = list(_valid_requests(snapshot))
+        if current is None and not valid:
+            return ReconcilePlan()
+        web = _hosts(valid, lambda i: key_of(i) == (https.NAMESPACE, https.WEB_INGRESS))
+        data = {"routes.yaml": msgspec.json.encode(self._routes(valid, web, snapshot)).decode()}
+        plan = ReconcilePlan(requeue_after_s=_WEB_POLL_S if web else _RESYNC_S)
+        if current is None:
+            created: ConfigMap = {
+                "apiVersion": "v1",
+                "kind": "ConfigMap",
+                "metadata": {"namespace": https.NAMESPACE, "name": ROUTES_CONFIG_MAP},
+                "data": data,
+            }
+            plan.steps.append(CreateStep(CONFIG_MAPS, created))
+        elif current.get("data") != data:
+            plan.steps.append(plan_update(current, lambda old: {**old, "data": data}))
+        plan.steps += _plan_record_cleanup(valid, snapshot)
+        return plan
+
+    def _routes(
+        self, valid: Sequence[CertificateRequest], web: Sequence[str], snapshot: CacheSnapshot
+    ) -> dict[str, Any]:
+        """Return Traefik's dynamic configuration."""
+        redirected = _hosts(
+            valid, lambda i: annotations_of(i).get(https.REDIRECT_ANNOTATION) != "false"
+        )
+        routers = _routers("redirect", redirected, f"!PathPrefix(`{https.CHALLENGE_PATH}`)")
+        for router in routers.values():
+            router |= {"middlewares": ["https"], "service": "noop@internal"}
+        services: dict[str, Any] = {}
+        if api := snapshot.get(SERVICES, "default", "kubernetes"):
+            ordered = _hosts([request for request in valid if request.issuer == https.ACME])
+            routers |= _routers("challenges", ordered, _CHALLENGE)
+            services["challenges"] = _service(f"https://{Address(api['spec']['clusterIP'], 443)}")
+        if web and (urls := reachable_web_urls(self._web_urls())[0]):
+            for name, router in _routers("web", web, "PathPrefix(`/`)").items():
+                secure = {"entryPoints": ["websecure"], "tls": {}}
+                routers[name] = router | secure | {"middlewares": ["published"]}
+            # Only one server, because sign-in codes and sessions are in its memory.
+            services["web"] = _service(urls[0])
+        http = {
+            "routers": routers,
+            "services": services,
+            "middlewares": {
+                "https": {"redirectScheme": {"scheme": "https", "permanent": True}},
+                "published": {"headers": {"customRequestHeaders": {"Decube-Published": "true"}}},
+            },
+            "serversTransports": {"servers": {"rootCAs": [self._ca_pem]}},
+        }
+        # Traefik rejects a file with an empty section.
+        return {"http": {name: section for name, section in http.items() if section}}
+
+
+def reachable_web_urls(urls: Sequence[str] | None) -> tuple[list[str], CertificateProblem | None]:
+    """Return the servers to which Traefik may pass the web page, or else why there is none."""
+    if urls is None:
+        cause, step = "access control is off", "see `decube manual access`"
+    elif found := [url for url in urls if not Address(urlsplit(url).hostname or "", 0).is_loopback]:
+        return found, None
+    else:
+        cause, step = "no REST port is reachable from pods", "set api.rest.address to :8080"
+    return [], CertificateProblem(https.NOT_PUBLISHED, cause, step)
+
+
+def _valid_requests(snapshot: CacheSnapshot) -> Iterator[CertificateRequest]:
+    by_namespace: dict[str, list[Ingress]] = defaultdict(list)
+    for ingress in requests.list_marked_ingresses(snapshot):
+        by_namespace[namespace_of(ingress)].append(ingress)
+    teams = requests.hosts_of_teams(snapshot) if by_namespace else {}
+    for namespace, ingresses in by_namespace.items():
+        for request in requests.collect_requests(ingresses):
+            if requests.validate_request(request, namespace, teams) is None:
+                yield request
+
+
+def _hosts(
+    valid: Iterable[CertificateRequest], is_selected: Callable[[Ingress], bool] = bool
+) -> list[str]:
+    return sorted(
+        {
+            host
+            for request in valid
+            for ingress in filter(is_selected, request.ingresses)
+            for tls in ingress["spec"]["tls"]
+            if tls.get("secretName") == request.secret_name
+            for host in tls.get("hosts") or ()
+        }
+    )
+
+
+def _routers(service: str, hosts: Sequence[str], condition: str) -> dict[str, dict[str, Any]]:
+    """Return routers for some requests of these hosts, which the API has validated as DNS names."""
+    matchers = [
+        f"HostRegexp(`^[^.]+{re.escape(host[1:])}$`)" if "*" in host else f"Host(`{host}`)"
+        for host in hosts
+    ]
+    return {
+        f"{service}-{start}": {
+            "entryPoints": ["web"],
+            "rule": f"({' || '.join(matchers[start : start + _HOSTS_PER_ROUTER])}) && {condition}",
+            "priority": _PRIORITY,
+            "service": service,
+        }
+        for start in range(0, len(matchers), _HOSTS_PER_ROUTER)
+    }
+
+
+def _service(url: str) -> dict[str, Any]:
+    return {"loadBalancer": {"servers": [{"url": url}], "serversTransport": "servers"}}
+
+
+def _plan_record_cleanup(
+    valid: Sequence[CertificateRequest], snapshot: CacheSnapshot
+) -> Iterator[Step]:
+    needed = set()
+    if account := read_account(snapshot):
+        for request in valid:
+            if namespace := snapshot.get(NAMESPACES, "", namespace_of(request.ingresses[0])):
+                needed.add(request.record_name(uid_of(namespace), account.settings.directory))
+    for cached in snapshot.list_undecoded_objects(SECRETS, https.NAMESPACE):
+        if RECORD_LABEL in cached.labels and cached.name not in needed:
+            secret = cached.decode()
+            if snapshot.now.timestamp() - decode_record(secret).written_at_s > _UNUSED_RECORD_S:
+                yield plan_delete(secret)

@@ -1,0 +1,221 @@
+"""Ingresses get certificates from Pebble and from the Ingress CA, in a network without a way out.
+
+A small proxy on port 80 does Traefik's part; containers/test_https.py has the real one.
+"""
+
+from __future__ import annotations
+
+import base64
+import http.client
+import json
+import ssl
+import threading
+from contextlib import ExitStack, closing
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from typing import TYPE_CHECKING, NamedTuple
+
+import pytest
+from tests.support.cli import InnerCli
+from tests.support.network.pebble import ADDRESS, DIRECTORY, Pebble, running_pebble
+from tests.support.network.switch import Switch
+from tests.support.nodes.agent import Cluster
+from tests.support.orchestrator.https import ingress, wait_for_certificate
+from tests.support.waiting import wait_until
+
+from decube.kit.crypto.certificates import certificate_info, read_certificates
+from decube.kube.kinds import INGRESSES, SECRETS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tests.support.cli import Cli
+
+pytestmark = pytest.mark.requires("pebble", "pebble-challtestsrv", "root")
+ORDER = "Added order"
+
+
+class Lab(NamedTuple):
+    switch: Switch
+    server: Cluster
+    pebble: Pebble
+    cli: Cli
+    closed_address: str
+
+    def wait_for_problem(self, name: str, reason: str) -> str:
+        """Return what `decube why` says."""
+        self.server.objects.wait_for(
+            INGRESSES, name, lambda item: reason in str(item["metadata"]["annotations"]), reason
+        )
+        self.server.wait_for_event(name, reason)
+        return self.cli("why", f"ingress/{name}").stdout
+
+    def enable(self, *options: str) -> None:
+        done = self.cli("https", "enable", *self.pebble.options, *options)
+        assert done.returncode == 0, done.stderr
+
+    def routes(self) -> str:
+        return self.server.objects.read("/api/v1/namespaces/kube-system/configmaps")
+
+
+def _proxy_to(server: Cluster) -> HTTPServer:
+    unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            api = http.client.HTTPSConnection(server.kubernetes_address, context=unverified)
+            with closing(api):
+                api.request("GET", self.path)
+                body = api.getresponse().read()
+            is_foreign = self.headers["Host"].startswith("foreign.")
+            self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\n" + (b"parked" if is_foreign else body))
+
+        def log_message(self, *_: object) -> None:
+            pass
+
+    class Proxy(HTTPServer):
+        def server_bind(self) -> None:  # without the lookup of its own name
+            self.socket.bind(self.server_address)
+
+    return Proxy((ADDRESS, 80), Handler)
+
+
+@pytest.fixture(scope="module")
+def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
+    directory, switch = tmp_path_factory.mktemp("https"), Switch()
+    with ExitStack() as ending:
+        ending.callback(switch.close)
+        with switch.entered():
+            pebble = ending.enter_context(running_pebble(directory / "pebble"))
+            server = ending.enter_context(Cluster(directory))
+            server.ensure_started()
+            proxy = ending.enter_context(_proxy_to(server))
+            threading.Thread(target=proxy.serve_forever, args=(0.05,), daemon=True).start()
+            ending.callback(proxy.shutdown)
+        variables = {"KUBECONFIG": str(server.kubeconfig), "DECUBE_ADDRESS": server.rest_address}
+        yield Lab(switch, server, pebble, InnerCli(variables), switch.add().address)
+
+
+@pytest.fixture
+def lab(running: Lab) -> Iterator[Lab]:
+    with running.switch.entered():
+        yield running
+        running.server.objects.delete(INGRESSES, *running.server.objects.list(INGRESSES))
+
+
+def test_a_certificate_is_ordered_once_and_renewed_when_the_ca_asks(lab: Lab) -> None:
+    server, hosts = lab.server, ("shop.example", "www.shop.example")
+    lab.cli("https", "disable")
+    server.objects.apply(ingress("shop", "acme", *hosts))
+    assert "decube https enable" in lab.wait_for_problem("shop", "AcmeNotEnabled")
+    assert "--agree-tos" in lab.cli("https", "enable", "--directory", DIRECTORY).stderr
+    for host in hosts:
+        lab.pebble.add_host(host, ADDRESS)
+    before = lab.pebble.count(ORDER)
+    lab.enable("--email", "ops@shop.example")
+    wait_until(lambda: lab.pebble.count("set VALID") >= 2, "both hosts are validated")
+    server.kill()
+    server.ensure_started()
+    first = wait_for_certificate(server, "shop")
+    leaf = certificate_info(read_certificates(first.encode())[0])
+    assert (sorted(leaf.names), "Pebble" in leaf.issuer) == (list(hosts), True)
+
+    server.objects.delete(SECRETS, "shop")
+    assert wait_for_certificate(server, "shop") == first
+    assert lab.pebble.count(ORDER) == before + 1
+    server.wait_for_event("shop", "CertificateIssued")
+    status = json.loads(lab.cli("https", "status", "-o", "json").stdout)
+    assert status["directory"] == DIRECTORY
+    assert [(c["problem"], c["expires"][:10]) for c in status["certificates"]] == [
+        ("", f"{leaf.not_after:%Y-%m-%d}")
+    ]
+
+    lab.pebble.suggest_renewal(first, "2020-01-01T00:00")
+    _pretend_issued_long_ago(lab)
+    lab.enable()
+    wait_for_certificate(server, "shop", other_than=first)
+    assert lab.pebble.count(ORDER) == before + 2
+
+
+def _pretend_issued_long_ago(lab: Lab) -> None:
+    """No certificate is renewed in its first hour."""
+    listing = ("get", "secrets", "-n", "kube-system", "-l", "decube.io/acme-order", "-o", "json")
+    for secret in json.loads(lab.server.kubectl(*listing))["items"]:
+        record = json.loads(base64.b64decode(secret["data"]["record.json"])) | {"issued_at_s": 0}
+        patch = json.dumps({"stringData": {"record.json": json.dumps(record)}})
+        lab.server.kubectl(
+            "patch", "secret", "-nkube-system", secret["metadata"]["name"], "-p", patch
+        )
+
+
+def test_the_self_check_names_the_cause_and_orders_nothing(lab: Lab) -> None:
+    lab.enable()
+    before = lab.pebble.count(ORDER)
+    lab.pebble.add_host("closed.example", lab.closed_address)
+    lab.pebble.add_host("foreign.example", ADDRESS)
+    lab.pebble.add_host("local.example", "127.0.0.1")
+    for name, reason, cause in (
+        ("unknown", "HostNotInDns", "DNS has no address for unknown.example"),
+        ("closed", "Port80Unreachable", "port 80 of closed.example"),
+        ("foreign", "WrongAddress", "another server has port 80"),
+        ("local", "WrongAddress", "a loopback address"),
+    ):
+        lab.server.objects.apply(ingress(name, "acme"))
+        assert cause in " ".join(lab.wait_for_problem(name, reason).split())
+    assert lab.pebble.count(ORDER) == before
+    lab.pebble.add_host("unknown.example", ADDRESS)
+    wait_for_certificate(lab.server, "unknown")
+
+
+def test_a_failed_validation_is_not_repeated_after_a_restart(lab: Lab) -> None:
+    lab.enable("--no-self-check")
+    lab.pebble.add_host("firewall.example", lab.closed_address)
+    lab.server.objects.apply(ingress("firewall", "acme"))
+    assert "open port 80" in lab.wait_for_problem("firewall", "OrderFailed")
+    report = lab.cli(
+        "doctor", "cluster/workloads", "--data-dir", str(lab.server.directory / "data")
+    )
+    assert "the CA reports connection" in " ".join(report.stdout.split())
+    before = lab.pebble.count(ORDER)
+    lab.server.kill()
+    lab.server.ensure_started()
+    # The same reconciliation passes `firewall` first.
+    lab.server.objects.apply(ingress("later", "cluster-ca"))
+    wait_for_certificate(lab.server, "later")
+    assert lab.pebble.count(ORDER) == before
+
+
+def test_the_ingress_ca_is_not_the_clusters_and_spares_other_secrets(lab: Lab) -> None:
+    server = lab.server
+    server.objects.apply(ingress("wiki", "cluster-ca"))
+    first = wait_for_certificate(server, "wiki")
+    leaf = read_certificates(first.encode())[0]
+    (root,) = read_certificates(lab.cli("https", "ca").stdout.encode())
+    leaf.verify_directly_issued_by(root)
+    assert certificate_info(leaf).purposes == ("server",)
+    published = json.loads(server.objects.read("/api/v1/namespaces/default/configmaps"))
+    trusted = read_certificates(published["items"][0]["data"]["ca.crt"].encode())
+    assert root.public_key() not in [authority.public_key() for authority in trusted]
+    server.objects.apply(ingress("wiki", "cluster-ca", "wiki.example", "*.wiki.example"))
+    wait_for_certificate(server, "wiki", other_than=first)
+    wait_until(lambda: "Host(`wiki.example`)" in lab.routes(), "HTTP is redirected")
+
+    own = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "own"}, "data": {"a": "Yg=="}}
+    server.objects.apply(own)
+    server.objects.apply(ingress("own", "cluster-ca"))
+    assert "does not manage it" in lab.wait_for_problem("own", "SecretNotManaged")
+    assert server.objects.get(SECRETS, "own")["data"] == own["data"]
+    server.objects.delete(SECRETS, "own")
+    wait_for_certificate(server, "own")
+    server.objects.wait_for(
+        INGRESSES, "own", lambda item: len(item["metadata"]["annotations"]) == 1, "it recovers"
+    )
+
+
+def test_the_web_page_is_not_published_without_access_control(lab: Lab) -> None:
+    done = lab.cli("https", "publish", "decube.example", "--certificate", "cluster-ca")
+    assert "cannot publish the web page: access control is off" in done.stderr
+    assert "PathPrefix(`/`)" not in lab.routes()
+    with closing(http.client.HTTPConnection(lab.server.rest_address)) as connection:
+        connection.request("GET", "/", headers={"Decube-Published": "true"})
+        assert connection.getresponse().status == 403
