@@ -1,7 +1,8 @@
 """`decube images`: the images that the cluster stores itself."""
 
 import sys
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -11,12 +12,12 @@ from decube.cli.options import Output
 from decube.cli.orchestrator.options import AllNamespaces, Cluster, Session
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.output import format_size, print_line, print_list, print_object
-from decube.cli.terminal.progress import progress_bar
+from decube.cli.terminal.progress import ProgressCallback, progress_bar
 from decube.cli.terminal.table import print_table
 from decube.kit.errors import Invalid, NotFound
 
 if TYPE_CHECKING:
-    from decube.images.push import PushedImage
+    from decube.images.push import Progress, PushedImage
 
 _SHORT_DIGEST: Final = slice(len("sha256:"), len("sha256:") + 12)
 app = App(name="images", help="Store images in the cluster, without a registry.", version_flags=[])
@@ -83,16 +84,7 @@ def push(
 
     async def work(session: Session) -> "tuple[PushedImage, str]":
         where = session.api, session.namespace, name
-        with ExitStack() as stack:
-            bars = {}
-
-            def show(digest: str, done: int, total: int) -> None:
-                if digest not in bars:  # Only now, since the builder also draws.
-                    stack.close()
-                    title = f"layer {digest[_SHORT_DIGEST]}"
-                    bars[digest] = stack.enter_context(progress_bar(title, in_bytes=True))
-                bars[digest](done, total)
-
+        with _layer_progress() as show:
             if build is not None:
                 image = await build_image(*where, build, builder=builder, progress=show)
             else:
@@ -183,6 +175,23 @@ async def _call(session: Session, method: str, namespace: str) -> list[dict[str,
         return list((await session.api.call(method, images_path(namespace)))["images"])
     except NotFound as error:
         raise explain_missing_route(error) from None
+
+
+@contextmanager
+def _layer_progress() -> Iterator["Progress"]:
+    """Draw a bar for the current layer. There is none before the first, as the builder draws."""
+    bars: dict[str, ProgressCallback] = {}
+    with ExitStack() as stack:
+
+        def show(digest: str, done: int, total: int) -> None:
+            if digest not in bars:
+                stack.close()
+                bars.clear()
+                title = f"layer {digest[_SHORT_DIGEST]}"
+                bars[digest] = stack.enter_context(progress_bar(title, in_bytes=True))
+            bars[digest](done, total)
+
+        yield show
 
 
 def _source_path(source: str) -> Path | None:

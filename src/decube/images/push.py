@@ -37,7 +37,7 @@ _COMMIT_TIMEOUT_S: Final = 900.0
 """Servers copy the new layers to each other meanwhile."""
 _ROUNDS_MAX: Final = 6
 _RETRY_S: Final = 1.0
-_COMPRESSION_LEVEL: Final = 3
+_COMPRESSION_LEVEL: Final = 1
 
 
 class PushedImage(NamedTuple):

@@ -59,6 +59,7 @@ if TYPE_CHECKING:
     from decube.apiserver.handlers.machine_join import MachineRegistrar
     from decube.controllers.runtime.controller import AnyController
     from decube.kit.crypto.encryption import Encryption
+    from decube.kube.kinds import ResourceKind
     from decube.model.job_resources import JobResources
     from decube.model.namespace_content import NamespaceContent
     from decube.orchestrator.node_registry.configuration import NodeHeartbeatConfig
@@ -138,7 +139,6 @@ class KubernetesControlPlanePart(Part):
         self._revision_times = router.history.revision_times
         self._diagnosis = router.diagnosis
         self._serve_jobs, self.serve_images = router.serve_jobs, router.serve_images
-        self.served_kinds = self._listers.served_kinds
         self.api = KubernetesApi(router, Auditor(guard), drain)
         self.flat_pods = RestApiPodWriter(router.access, registry, self._watch_caches)
         self.role_store = QuotaEnforcingRoleStore(store, registry.quotas)
@@ -184,6 +184,10 @@ class KubernetesControlPlanePart(Part):
         if not self._guard.is_access_controlled:
             return None
         return [info.address for info in self.servers.cached_running_servers() if info.address]
+
+    def served_kinds(self) -> Sequence[ResourceKind]:
+        """Return the built-in and custom kinds."""
+        return self._listers.served_kinds()
 
     def object_fields(self) -> ObjectFields:
         """Return what lists the computed choices of jobs."""

@@ -6,6 +6,7 @@ import os
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.cli import InnerCli
 from tests.support.orchestrator.image_archives import Images, image_config, write_docker_archive
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.orchestrator.teams import Teams, workload_spec
@@ -106,6 +107,27 @@ def test_size_and_quota_are_limited_and_a_removal_frees_space(teams: Teams, tmp_
     directory = teams.server.directory / "data" / "images"
     wait_until(lambda: not list(directory.glob(f"*/{blob}")), "the layer is deleted")
     images.push(second)
+
+
+@pytest.mark.slow  # Servers compare their files with the store every ten seconds.
+def test_an_image_outlives_the_restore_of_an_earlier_snapshot(tmp_path: Path) -> None:
+    with Orchestrator(tmp_path) as server:
+        server.ensure_started()
+        owner, images = InnerCli({"DECUBE_ADDRESS": server.rest_address}), Images(server)
+        assert owner("snapshots", "create", "before").returncode == 0
+        images.push(write_docker_archive(tmp_path / "later.tar", [b"later"]))
+        assert owner("snapshots", "restore", "before", "--yes").returncode == 0
+        wait_until(lambda: images.states() == {"later": ("Recovered", 1)}, "it is recovered")
+
+
+def test_the_leader_collects_an_unused_image(tmp_path: Path) -> None:
+    with Orchestrator(tmp_path, DECUBE_ORCHESTRATOR_IMAGE_RETENTION="1s") as server:
+        server.ensure_started()
+        images = Images(server)
+        images.push(write_docker_archive(tmp_path / "unused.tar", [b"unused"]))
+        directory = tmp_path / "data" / "images"
+        wait_until(lambda: not list(directory.glob("*/*")), "its files are deleted")
+        assert images.states() == {}
 
 
 def test_invalid_input_is_named(teams: Teams, tmp_path: Path) -> None:

@@ -51,7 +51,7 @@ def output_of(cluster: Cluster, name: str, image: str) -> str:
 
 def test_only_pods_of_its_namespace_run_an_image(cluster: Cluster, tmp_path: Path) -> None:
     images = Images(cluster)
-    own = images.push(write_archive(tmp_path / "own.tar", "own"))
+    own = images.push(write_archive(tmp_path / "own.tar", "own"), "--name", "team/own:1.2")
     assert output_of(cluster, "own", own) == "own"
 
     other = images.push(write_archive(tmp_path / "other.tar", "other"), "-n", "kube-system")
@@ -137,6 +137,9 @@ def test_a_new_node_pulls_after_the_loss_of_the_server_that_got_the_push(tmp_pat
         for file in (third.directory / "data" / "images").glob("*/*"):
             file.unlink()
         wait_until(lambda: images.states() == {"web": ("Ready", 2)}, "the copy is repaired")
+        fourth = add_server(stack, etcd, machine, tmp_path / "d")
+        wait_until(lambda: images.states() == {"web": ("Ready", 3)}, "a new server has a copy")
+        fourth.kill()
         third.kill()
         assert images.states() == {"web": ("Degraded", 1)}
         unsafe = write_docker_archive(tmp_path / "unsafe.tar", [b"unsafe"])

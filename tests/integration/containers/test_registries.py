@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.nodes.containerd import Containerd, private_containerd
+from tests.support.nodes.images import Image
 from tests.support.nodes.private_registry import PrivateRegistry, private_registry
 
 from decube.containers.client import ContainerRuntime
@@ -180,3 +181,15 @@ def test_jobs_use_the_file_and_show_its_errors(
     assert b"unknown field in line 1: use mirrors, configs" in failed.log
     write(file, configs=origin.config())
     assert server.wait(server.submit("true", image_name=f"{origin.host}/job:1")).exit_code == 0
+
+
+def test_a_job_cannot_run_the_cached_image_of_a_namespace(
+    containerd: Containerd, server: JobServer, executor: ExecutorProcess
+) -> None:
+    image, name = Image(("OWNER=shop",)), "decube.internal/shop/web:1"
+    containerd.add(image, name)
+    image_id = json.loads(image.blobs[str(image.manifest["digest"])])["config"]["digest"]
+    executor.start("--runtime", "container", "--containerd", str(containerd.socket))
+    for named in (name, image_id):
+        ended = server.wait(server.submit("true", image_name=named))
+        assert "only pods of its namespace" in repr(ended)

@@ -75,6 +75,12 @@ KEY_TESTS = {
     "test_one_command_runs_pods_on_this_machine",
     "orchestrator.certificate_names": "integration/orchestrator/test_certificate_renewal.py::"
     "test_the_api_can_listen_on_all_interfaces",
+    "orchestrator.image_bytes_max": "integration/cluster_images/test_commands.py::"
+    "test_size_and_quota_are_limited_and_a_removal_frees_space",
+    "orchestrator.image_quota_bytes": "integration/cluster_images/test_commands.py::"
+    "test_size_and_quota_are_limited_and_a_removal_frees_space",
+    "orchestrator.image_retention": "integration/cluster_images/test_commands.py::"
+    "test_the_leader_collects_an_unused_image",
     "orchestrator.terminal_pods_max": "unit/controllers/"
     "test_pod_garbage_collector.py::test_evicted_and_then_the_oldest_pods_are_deleted",
     "orchestrator.node_timeout": "integration/orchestrator/test_node_lifecycle.py::"

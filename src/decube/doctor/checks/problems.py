@@ -28,7 +28,9 @@ if TYPE_CHECKING:
     from decube.doctor.target import Target
 
 WORKLOADS_CHECK: Final = "cluster/workloads"
-_SOURCES: Final = ("kubernetes", "schedules", "runs", "executors", "jobsources", "issuers", "roles")
+_SOURCES: Final = (
+    *("kubernetes", "images", "schedules", "runs", "executors", "jobsources", "issuers", "roles"),
+)
 """Other checks apply the rules of the other sources, and of nodes, also without a server."""
 _SERVER_REASONS: Final = (
     SECRET_SKIPPED,
