@@ -168,7 +168,7 @@ venv: $(VENV)/.synced ## install the Python packages of tests and linters
 
 peers: etcd-3.4 ## build etcd, etcdctl and etcd's benchmark from their Go modules
 	@if command -v go >/dev/null; then \
-	  $(MAKE) --no-print-directory $(PEERS) tools/peers/bin/tikv; \
+	  $(MAKE) --no-print-directory $(PEERS) tools/peers/bin/tikv tools/peers/bin/decube-compose; \
 	else echo "peers: go is not installed, so tests against a real etcd will be skipped"; fi
 
 # Takes the program $(2) out of the first of the Debian packages $(1) that has it, as $(3). Their
@@ -394,6 +394,10 @@ tools/peers/bin/envtest-start: $(wildcard tools/peers/controller_runtime/*)
 	  go build -ldflags="-s -w" -o ../bin/envtest-start . && touch ../bin/envtest-start; fi
 
 # Nodes and clients on client-go, for `make bench` and `make test-slow` only.
+# The loader of Compose files that a release ships.
+tools/peers/bin/decube-compose: $(wildcard tools/dist/go/compose/*)
+	cd tools/dist/go/compose && go build -ldflags="-s -w" -o $(CURDIR)/$@ . && touch $(CURDIR)/$@
+
 tools/peers/bin/kubesim: $(wildcard tools/peers/kubesim/*)
 	@if ! command -v go >/dev/null; then \
 	  echo "peers: go is not installed, so the orchestrator is not measured with client-go"; \

@@ -2,7 +2,7 @@
 
 In docs/reference, configuration.md comes from the settings, cli.md from the commands, exit-codes.md
 from the kinds of errors and the reasons why a server exits, permissions.md from the routes and
-calls, and roles.md from the built-in roles.
+calls, roles.md from the built-in roles, and compose-keys.md from the verdicts on these keys.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from compose_keys import compose_keys_page
 from permission_tables import permissions_page
 from role_tables import roles_page
 
@@ -136,6 +137,7 @@ def main() -> int:
         "cli.md": command_line(),
         "exit-codes.md": exit_codes(),
         "permissions.md": permissions_page(NOTICE),
+        "compose-keys.md": compose_keys_page(NOTICE),
         "roles.md": roles_page(NOTICE),
     }
     stale = [name for name, text in pages.items() if _current(DOCS / name) != text]

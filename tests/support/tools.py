@@ -209,6 +209,7 @@ TOOLS: Final[dict[str, Tool]] = {
     "etcdctl": _etcd_client("etcdctl", "3.7", _BY_GO),
     "etcdutl": _etcd_client("etcdutl", "3.7", _BY_GO),
     **_built(_BY_GO, "benchmark", "crowd", "kubecheck", "robustness", "tikv"),
+    **_built(_BY_GO, "decube-compose"),
     **_built(_SLOW, "critest", "e2e.test", "csi-attacher", "csi-provisioner", "csi-resizer"),
     "controller-runtime's suites": Tool(_file(_PEERS / "bin" / "controller-runtime"), _SLOW),
     **_built(_SLOW, "h2spec", "metrics-server", "prometheus"),

@@ -1,4 +1,4 @@
-"""The layers of etcd, containerd, runc and the CNI plugins, built from their pinned Go modules."""
+"""The layers of the programs that are built from pinned Go modules, such as etcd and runc."""
 
 from __future__ import annotations
 
@@ -57,6 +57,7 @@ PROJECTS: Final = (
         {"libexec/runc": "github.com/opencontainers/runc"},
         "seccomp,netgo,osusergo,urfave_cli_no_docs",
     ),
+    Project("compose", HERE / "go/compose", {"libexec/decube-compose": "."}),
     # Unlike the versions in distributions, this portmap uses nftables if there is no iptables.
     Project(
         "cni",
@@ -86,6 +87,8 @@ def ensure_programs(project: Project, architecture: Architecture) -> Path:
         _record_modules(project, layer, variables)
 
     inputs: list[Path | str] = [project.module / "go.mod", project.module / "go.sum"]
+    if "." in project.programs.values():
+        inputs += sorted(project.module.glob("*.go"))
     inputs += [str(project.programs), project.tags, run("go", "env", "GOVERSION")]
     if uses_c:
         inputs += [zig.LOCK, GLIBC, debian.ensure_unpacked(architecture).name]
@@ -110,7 +113,7 @@ def _c_variables(architecture: Architecture) -> dict[str, str]:
 
 
 def _record_modules(project: Project, layer: Path, variables: dict[str, str]) -> None:
-    template = "{{with .Module}}{{.Path}} {{.Version}} {{.Dir}}{{end}}"
+    template = "{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}} {{.Dir}}{{end}}{{end}}"
     command = ("go", "list", "-deps", f"-tags={project.tags}", "-f", template)
     listing = run(*command, *project.programs.values(), cwd=project.module, variables=variables)
     standard_library = run("go", "env", "GOVERSION", "GOROOT", cwd=project.module).splitlines()

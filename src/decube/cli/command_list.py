@@ -27,6 +27,11 @@ _COMMANDS: Final = {
         ),
     },
     "Run applications": {
+        "deploy": (
+            "applications.deploy",
+            "Run the Compose file or the Dockerfile of this directory in the cluster.",
+        ),
+        "apps": ("applications.commands", "Show, roll back and remove deployed applications."),
         "apply": (
             "orchestrator.apply",
             "Create the objects and jobs of files, or change them to match.",

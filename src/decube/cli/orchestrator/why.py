@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.resource import Object
 
 app = App(name="why", version_flags=[])
-_PATH: Final = "/decube/v1/why"
+WHY_PATH: Final = "/decube/v1/why"
 _EXIT_UNHEALTHY: Final = 7
 _EXIT_DENIED: Final = 11
 
@@ -37,14 +37,14 @@ def why(*resources: Targets, cluster: Cluster = Cluster(), output: Output = "tab
     async def work(session: Session) -> int:
         kind, name = parse_one_target(await session.kinds(), resources)
         path = kind.resource.path(session.namespace_of(kind), name)
-        diagnosis = await session.api.call("GET", _PATH + path)
+        diagnosis = await session.api.call("GET", WHY_PATH + path)
         if output in ("json", "yaml"):
             print_object(diagnosis, output)
         elif output == "name":
             for cause in diagnosis["causes"]:
                 print_line(escape_controls(f"{cause['kind'].lower()}/{cause['name']}"))
         else:
-            for line in _lines(f"{kind.name} {name}", diagnosis):
+            for line in diagnosis_lines(f"{kind.name} {name}", diagnosis):
                 print_line(escape_controls(line))
         if diagnosis["causes"]:
             return _EXIT_UNHEALTHY
@@ -53,7 +53,8 @@ def why(*resources: Targets, cluster: Cluster = Cluster(), output: Output = "tab
     return cluster.run(work)
 
 
-def _lines(title: str, diagnosis: "Object") -> "Iterator[str]":
+def diagnosis_lines(title: str, diagnosis: "Object") -> "Iterator[str]":
+    """Yield the chain of causes, and the next step."""
     causes, root_step = diagnosis["causes"], diagnosis["next_step"]
     pending = diagnosis.get("pending", [])
     for index, cause in enumerate(causes or pending):

@@ -1,0 +1,146 @@
+"""Loads a project with the specification's own loader, or makes one for a lone Dockerfile.
+
+Interpolation, `.env`, override files, profiles, `extends` and `include` are all the loader's work.
+A release has it as `decube-compose`; elsewhere the user's Docker Compose prints the same.
+"""
+
+from __future__ import annotations
+
+import codecs
+import json
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from decube.applications.names import object_name
+from decube.applications.project import Project
+from decube.kit.errors import Invalid, NotFound, Unavailable, system_reason
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from decube.applications.project import Findings
+
+_FILE_NAMES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+_DOCKERFILE_NAMES: Final = ("Dockerfile", "Containerfile")
+_TIMEOUT_S: Final = 60
+_LOG_LINE: Final = re.compile(r'time="[^"]*" level=\w+ msg=("(?:[^"\\]|\\.)*"|\S+).*')
+_EXPOSE: Final = re.compile(
+    r"^[ \t]*EXPOSE[ \t]+([0-9]{1,5})(?:/tcp)?(?!\S)", re.IGNORECASE | re.MULTILINE
+)
+_STAGE: Final = re.compile(r"^[ \t]*FROM\s", re.IGNORECASE | re.MULTILINE)
+_QUOTED_INPUT: Final = re.compile(r"(unterminated quoted value|in variable name) .*", re.DOTALL)
+"""The loader's errors about `.env` quote the rest of the line, which can be a password."""
+
+
+class Source(NamedTuple):
+    """What to load, as Compose's options of the same names say it."""
+
+    files: Sequence[Path] = ()
+    env_files: Sequence[Path] = ()
+    profiles: Sequence[str] = ()
+    name: str = ""
+
+
+def load_project(source: Source, directory: Path, findings: Findings) -> Project:
+    """Return the project of `source`, or else of a directory. Raises `DecubeError`."""
+    has_file = any((directory / name).exists() for name in _FILE_NAMES)
+    if source.files or has_file or os.environ.get("COMPOSE_FILE"):
+        root = (directory / source.files[0]).parent if source.files else directory
+        _require_utf8([directory / file for file in source.env_files] or [root / ".env"])
+        return Project(json.loads(_run_loader(source, directory, findings)), root.resolve())
+    for name in _DOCKERFILE_NAMES:
+        if (directory / name).is_file():
+            return _project_of_dockerfile(directory / name, source, findings)
+    raise NotFound(
+        f"{directory} has neither a compose.yaml nor a Dockerfile",
+        hint="change to the directory of the application, or name its Compose file with --file",
+    )
+
+
+def _require_utf8(env_files: Sequence[Path]) -> None:
+    """Name the cause for files of Windows PowerShell, of which the loader names one character."""
+    for file in env_files:
+        if file.is_file() and os.access(file, os.R_OK):
+            with file.open("rb") as stream:
+                if stream.read(2) in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE):
+                    raise Invalid(f"{file} is in UTF-16: save it as UTF-8")
+
+
+def _run_loader(source: Source, directory: Path, findings: Findings) -> str:
+    options = [f"--file={file}" for file in source.files]
+    options += [f"--env-file={file}" for file in source.env_files]
+    options += [f"--profile={profile}" for profile in source.profiles]
+    options += [f"--project-name={source.name}"] if source.name else []
+    try:
+        done = _run(_loader_command(options), directory)
+    except subprocess.TimeoutExpired as error:
+        raise Unavailable(f"the Compose file was not loaded within {_TIMEOUT_S} s") from error
+    except OSError as error:
+        raise Unavailable(f"cannot start the loader of Compose: {system_reason(error)}") from error
+    others = []
+    for line in filter(None, done.stderr.decode(errors="replace").splitlines()):
+        if not (logged := _LOG_LINE.fullmatch(line)):
+            others.append(line.strip())
+        elif (message := logged[1].strip('" ').replace('\\"', '"')) not in findings.warnings:
+            findings.warnings.append(message)
+    if done.returncode != 0:
+        reason = _QUOTED_INPUT.sub(r"\1", " ".join(others))
+        raise Invalid(f"cannot load the Compose file: {reason}")
+    # Go writes this escape only in place of bytes that are not UTF-8.
+    if re.search(rb"(?<!\\)\\ufffd", done.stdout):
+        raise Invalid("a variable or a file of variables is not in UTF-8: save it as UTF-8")
+    # The output is a Compose file again, in which each $ is doubled.
+    return done.stdout.decode().replace("$$", "$")
+
+
+def _loader_command(options: list[str]) -> list[str]:
+    if own := shutil.which("decube-compose"):
+        return [own, *options]
+    for program, *words in (("docker", "compose"), ("docker-compose",)):
+        if path := shutil.which(program):
+            version = _run([path, *words, "version", "--short"], Path.cwd())
+            # Version 1 has no JSON, and predates the specification.
+            if version.returncode == 0 and not version.stdout.startswith(b"1."):
+                return [path, *words, *options, "config", "--format=json"]
+    raise NotFound(
+        "reading a Compose file needs Docker Compose 2 or later, which is not installed",
+        hint="install the package docker-compose-plugin or docker-compose (it needs no Docker "
+        "daemon), or use the `decube` of a release, which has its own loader",
+    )
+
+
+def _run(command: list[str], directory: Path) -> subprocess.CompletedProcess[bytes]:
+    return subprocess.run(  # noqa: S603 - the loader, without a shell
+        command,
+        cwd=directory,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        timeout=_TIMEOUT_S,
+        check=False,
+    )
+
+
+def _project_of_dockerfile(file: Path, source: Source, findings: Findings) -> Project:
+    """Return a project with the service `web`, which publishes the first port of `EXPOSE`."""
+    if source.profiles:
+        raise Invalid("--profile needs a Compose file", field="profile")
+    if source.env_files:
+        raise Invalid("--env-file needs a Compose file, with `env_file`", field="env_file")
+    try:
+        stages = _STAGE.split(file.read_text(encoding="utf-8-sig", errors="replace"))
+    except OSError as error:
+        raise Invalid(f"cannot read {file}: {system_reason(error)}") from error
+    ports = [port for stage in reversed(stages) for port in _EXPOSE.findall(stage)][:1]
+    if not ports:
+        findings.warn(file.name, "it has no EXPOSE with a number, so no port is published")
+    directory = file.parent.resolve()
+    service = {
+        "build": {"context": str(directory), "dockerfile": file.name},
+        "ports": [{"target": int(port), "published": port} for port in ports],
+    }
+    name = source.name or object_name(directory.name)
+    return Project({"name": name, "services": {"web": service}}, directory)

@@ -1,0 +1,133 @@
+"""Reads and writes the objects of one application, and no others."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, cast
+
+from decube.applications.names import (
+    APPLICATION_LABEL,
+    RESOURCES,
+    reference_of,
+    selector_of,
+)
+from decube.client.kubernetes.resource import Resource
+from decube.kit.errors import Conflict, DecubeError, Denied, NotFound
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.resource import Object
+
+PODS: Final = Resource("v1", "pods")
+_NAMESPACES: Final = Resource("v1", "namespaces")
+_APPLY: Final = "?fieldManager=decube-deploy&force=true&fieldValidation=Strict"
+
+
+@dataclass(frozen=True)
+class Application:
+    """An application in a cluster. All methods raise `DecubeError`."""
+
+    api: KubernetesClient
+    namespace: str
+    name: str
+
+    async def has_namespace(self) -> bool:
+        """Return whether its namespace exists. A user who may not ask is assumed to have one."""
+        try:
+            await self.api.get(_NAMESPACES, "", self.namespace)
+        except Denied:
+            return True
+        except NotFound:
+            return False
+        return True
+
+    async def ensure_namespace(self) -> None:
+        """Create its namespace if it is missing."""
+        if not await self.has_namespace():
+            await self.api.create(_NAMESPACES, "", {"metadata": {"name": self.namespace}})
+
+    async def read(self, kinds: Iterable[str] = RESOURCES) -> dict[str, Object]:
+        """Return its objects by their references."""
+        query, objects = {"labelSelector": selector_of(self.name)}, []
+        for kind in kinds:
+            objects += (await self.api.list(RESOURCES[kind], query, self.namespace))[0]
+        return {reference_of(obj): obj for obj in objects}
+
+    async def pods(self) -> list[Object]:
+        """Return its pods."""
+        query = {"labelSelector": selector_of(self.name)}
+        return (await self.api.list(PODS, query, self.namespace))[0]
+
+    async def get(self, obj: Object) -> Object | None:
+        """Return the stored form of an object, if there is one."""
+        with suppress(NotFound):
+            return cast("Object", await self.api.call("GET", self._path(obj)))
+        return None
+
+    async def validate(self, objects: Sequence[Object]) -> dict[str, str]:
+        """Let the server check all objects, and return what would happen to each."""
+        results = {}
+        for obj in objects:
+            old, reference = await self.get(obj), reference_of(obj)
+            if old and (old["metadata"].get("labels") or {}).get(APPLICATION_LABEL) != self.name:
+                raise Conflict(
+                    f"{reference} in {self.namespace} does not belong to {self.name}",
+                    hint="delete it, or choose another namespace with --namespace",
+                )
+            if old and needs_replacement(old, obj):
+                results[reference] = "replaced"
+            elif obj["kind"] == "Secret" and "data" not in obj:
+                if old is None:
+                    raise NotFound(f"this revision needs {reference}, which was deleted")
+                results[reference] = "unchanged"
+            else:
+                results[reference] = _change(old, await self.apply(obj, dry_run=True))
+        return results
+
+    async def apply(self, obj: Object, *, dry_run: bool = False) -> Object:
+        """Create or update an object with server-side apply."""
+        path = self._path(obj) + _APPLY + "&dryRun=All" * dry_run
+        try:
+            applied = await self.api.call(
+                "PATCH", path, obj, media_type="application/apply-patch+yaml"
+            )
+        except DecubeError as error:
+            if obj["metadata"]["name"] not in error.message:
+                error.message = f"{reference_of(obj)}: {error.message}"
+                error.args = (error.message,)
+            raise
+        return cast("Object", applied)
+
+    async def delete(self, obj: Object) -> None:
+        """Delete a stored object with its pods, unless another one has taken its name."""
+        options = {"preconditions": {"uid": obj["metadata"]["uid"]}}
+        with suppress(NotFound):
+            await self.api.call(
+                "DELETE", self._path(obj), {**options, "propagationPolicy": "Background"}
+            )
+
+    def _path(self, obj: Object) -> str:
+        return RESOURCES[obj["kind"]].path(self.namespace, obj["metadata"]["name"])
+
+
+def needs_replacement(old: Object, new: Object) -> bool:
+    """Return whether an update cannot do: for a failed Job, or a Service's kind of address."""
+    if new["kind"] == "Job":
+        conditions = (old.get("status") or {}).get("conditions") or ()
+        return any(item["type"] == "Failed" and item["status"] == "True" for item in conditions)
+    if new["kind"] == "Service":
+        return bool((old["spec"].get("clusterIP") == "None") != ("clusterIP" in new["spec"]))
+    return False
+
+
+def _change(old: Object | None, new: Object) -> str:
+    def content(obj: Object) -> list[object]:
+        metadata = obj["metadata"]
+        return [obj.get("spec"), metadata.get("labels"), metadata.get("annotations")]
+
+    if old is None:
+        return "created"
+    return "unchanged" if content(old) == content(new) else "updated"

@@ -1,0 +1,1 @@
+"""`decube deploy` and `decube apps`."""

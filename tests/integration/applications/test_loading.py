@@ -1,0 +1,104 @@
+"""`decube deploy --dry-run` with the specification's loader."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from tests.support.cli import InnerCli
+from tests.support.tools import ROOT, require
+
+from decube.applications.keys import rule_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+Json = dict[str, Any]
+WEB = "services: {web: {image: 'app:${TAG}', command: [echo, $$HOME]}}"
+
+
+@pytest.fixture(autouse=True)
+def _in_a_project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "My_Shop").mkdir()
+    monkeypatch.chdir(tmp_path / "My_Shop")
+
+
+def deploy(files: dict[str, str | bytes], *arguments: str) -> subprocess.CompletedProcess[str]:
+    for name, content in files.items():
+        Path(name).write_bytes(content.encode() if isinstance(content, str) else content)
+    cli = InnerCli({"PATH": str(require("decube-compose").parent)})
+    return cli("deploy", "--dry-run", "-o", "json", *arguments)
+
+
+def containers(done: subprocess.CompletedProcess[str]) -> Json:
+    assert done.returncode == 0, done.stderr
+    workloads = [obj for obj in json.loads(done.stdout)["items"] if obj["kind"] == "Deployment"]
+    assert {obj["metadata"]["namespace"] for obj in workloads} == {"my-shop"}
+    return {
+        o["metadata"]["name"]: o["spec"]["template"]["spec"]["containers"][0] for o in workloads
+    }
+
+
+def test_variables_overrides_profiles_and_extends_are_resolved() -> None:
+    override = "services: {worker: {extends: {file: compose.yaml, service: web}, profiles: [all]}}"
+    files = {"compose.yaml": WEB, "compose.override.yaml": override, ".env": "\ufeffTAG=2\r\n"}
+    assert list(containers(deploy({**files}))) == ["web"]
+    worker = containers(deploy({}, "--profile", "all"))["worker"]
+    assert (worker["image"], worker["args"]) == ("app:2", ["echo", "$HOME"])
+
+
+@pytest.mark.parametrize(
+    ("files", "message"),
+    [
+        ({}, "neither a compose.yaml nor a Dockerfile"),
+        ({"compose.yaml": "services: {web: {imagee: a}}"}, "imagee"),
+        ({"compose.yaml": "services: {web: {image: a, x-decube: {a: b}}}"}, "to the top level"),
+        ({"compose.yaml": WEB + "\nx-decube: {domain: a}"}, "unknown field `domain`"),
+        ({"compose.yaml": WEB, ".env": "TAG=2".encode("utf-16")}, "UTF-16"),
+        ({"compose.yaml": WEB, ".env": 'TAG="hunter2'}, "unterminated"),
+    ],
+)
+def test_a_wrong_file_is_an_error_with_its_cause(files: Json, message: str) -> None:
+    done = deploy(files)
+    assert (done.returncode != 0, done.stdout) == (True, "")
+    assert message in done.stderr
+    assert "hunter2" not in done.stderr
+
+
+def test_a_lone_dockerfile_is_served_at_the_port_of_its_last_stage() -> None:
+    dockerfile = "FROM a\r\nEXPOSE 1\r\nFROM b\r\nexpose 3000/tcp 9229\r\n"
+    web = containers(deploy({"Dockerfile": dockerfile}, "--domain", "shop.example.com"))["web"]
+    assert web["ports"] == [{"name": "http", "containerPort": 3000}]
+
+
+def test_without_a_loader_the_error_says_what_to_install() -> None:
+    Path("compose.yaml").write_text(WEB)
+    assert "docker-compose-plugin" in InnerCli({"PATH": "/absent"})("deploy").stderr
+
+
+def test_every_key_of_the_specification_has_a_verdict() -> None:
+    require("decube-compose")  # its build has downloaded the module
+    module = "github.com/compose-spec/compose-go/v2"
+    command = (require("go"), "list", "-m", "-f", "{{.Dir}}", module)
+    directory = subprocess.check_output(command, cwd=ROOT / "tools/dist/go/compose", text=True)
+    schema = json.loads(Path(directory.strip(), "schema/compose-spec.json").read_text())
+    definitions = schema.get("$defs") or schema["definitions"]
+
+    def missing(node: Json, parent: str) -> Iterator[str]:
+        parts = [part for key in ("oneOf", "anyOf", "allOf") for part in node.get(key, ())]
+        parts += [definitions[node["$ref"].rpartition("/")[2]]] if "$ref" in node else []
+        for part in (*parts, node.get("items"), *node.get("patternProperties", {}).values()):
+            yield from missing(part, parent) if part else ()
+        for key, child in node.get("properties", {}).items():
+            path = f"{parent}.{key}".lstrip(".")
+            if (rule := rule_of(parent, key)) is None:
+                yield path
+            elif rule.verdict == "supported" and "loader" not in rule.note:
+                yield from missing(child, path)
+
+    # The loader moves these old forms to `name`.
+    moved = {f"{section}.external.name" for section in ("volumes", "secrets", "configs")}
+    assert set(missing(schema, "")) == moved

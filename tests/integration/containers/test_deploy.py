@@ -1,0 +1,152 @@
+"""`decube deploy` runs a Compose file on real nodes."""
+
+from __future__ import annotations
+
+import json
+import os
+import threading
+import urllib.request
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from tests.support.cli import InnerCli
+from tests.support.nodes.containerd import IMAGE
+from tests.support.nodes.machines import cluster_of_machines
+from tests.support.tools import require
+from tests.support.waiting import wait_until
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+    from subprocess import CompletedProcess
+
+    from tests.support.nodes.agent import Cluster
+
+# Each service exits at once unless its dependency's condition holds. The database declares no port,
+# and its volume covers /etc, so that it has the file passwd only if it was filled from the image.
+COMPOSE = """
+name: shop
+x-common: &common {image: "IMAGE", stop_grace_period: 1s}
+services:
+  db:
+    <<: *common
+    command: [sh, -c, 'sleep 1; mkdir /tmp/w; echo start >>/etc/starts; httpd -fp 5432 -h /etc']
+    volumes: ["data:/etc"]
+    healthcheck: {test: "test $$(echo $$$$ | wc -l) = 1 && test -d /tmp/w", interval: 1s}
+  migrate:
+    <<: *common
+    command: [sh, -c, 'sh /fetch passwd | grep root && sleep 1 && echo migrated > /data/schema']
+    volumes: ["data:/data", "./fetch:/fetch:ro"]
+    depends_on: {db: {condition: service_healthy}}
+  web:
+    <<: *common
+    entrypoint: [sh, -c]
+    command:
+    - >-
+      sh /fetch schema | grep migrated || exit 3; ${START:-true};
+      echo "$$(cat /run/secrets/word) $$VERSION" > /tmp/index.html; exec httpd -f -p 80 -h /tmp
+    environment: {VERSION: "${VERSION} $$(HOME)"}
+    secrets: [word]
+    volumes: ["./fetch:/fetch:ro"]
+    ports: ["8088:80"]
+    deploy: {update_config: {monitor: 1s}}
+    depends_on: {migrate: {condition: service_completed_successfully}}
+volumes: {data: }
+secrets: {word: {file: ./word.txt}}
+""".replace("IMAGE", IMAGE)
+# Debian's static busybox resolves names only in nslookup.
+FETCH = """address=$(nslookup -type=a db.shop.svc.cluster.local | awk '/^Address: /{print $2}')
+grep -q 'search shop.svc.cluster.local' /etc/resolv.conf || exit 1
+printf "GET /$1 HTTP/1.0\\r\\n\\r\\n" | nc $address 5432
+"""
+
+
+class Shop:
+    """The application's directory, and its cluster."""
+
+    def __init__(self, cluster: Cluster, directory: Path) -> None:
+        self.cluster, self._directory = cluster, directory
+        path = f"{require('decube-compose').parent}{os.pathsep}{os.environ['PATH']}"
+        self.cli = InnerCli({"KUBECONFIG": str(cluster.kubeconfig), "PATH": path})
+        self.url = f"http://{cluster.agents[0].machine.address}:8088"  # type: ignore[union-attr]
+        directory.mkdir()
+        for name, text in {"compose.yaml": COMPOSE, "fetch": FETCH, "word.txt": "hello"}.items():
+            (directory / name).write_text(text)
+
+    def deploy(self, variables: str) -> CompletedProcess[str]:
+        (self._directory / ".env").write_text(variables)
+        return self.cli("deploy", "-f", str(self._directory / "compose.yaml"), "--timeout", "3m")
+
+    def page(self) -> str:
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        try:
+            with opener.open(self.url, timeout=10) as response:
+                return str(response.read().decode().strip())
+        except OSError as error:
+            return repr(error)
+
+    def objects(self, kinds: str) -> list[dict[str, Any]]:
+        return list(json.loads(self.cli("get", kinds, "-n", "shop", "-o", "json").stdout)["items"])
+
+    def start(self) -> None:
+        done = self.deploy("VERSION=one")
+        assert done.stdout == f"revision 1 of shop is running at {self.url}\n", done.stderr
+        wait_until(lambda: self.page() == "hello one $(HOME)", "the port is published")
+
+    @contextmanager
+    def under_load(self) -> Iterator[set[str]]:
+        pages, stop = set[str](), threading.Event()
+
+        def request() -> None:
+            while not stop.wait(0.02):
+                pages.add(self.page())
+
+        thread = threading.Thread(target=request)
+        thread.start()
+        try:
+            yield pages
+        finally:
+            stop.set()
+            thread.join()
+
+
+@pytest.mark.timeout(300)
+def test_services_start_in_order_and_reach_each_other_by_name(tmp_path: Path) -> None:
+    with cluster_of_machines(tmp_path, ("one",)) as cluster:
+        shop = Shop(cluster, tmp_path / "shop")
+        shop.start()
+        before = [obj["metadata"]["uid"] for obj in shop.objects("pods")]
+        assert shop.deploy("VERSION=one").stdout.startswith("revision 1 of shop is running")
+        assert [obj["metadata"]["uid"] for obj in shop.objects("pods")] == before
+        assert "ready" in shop.cli("apps", "list").stdout
+        assert "root:x:0" in shop.cli("apps", "logs", "shop", "migrate").stdout
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_no_request_fails_in_deployments_and_volumes_survive(tmp_path: Path) -> None:
+    with cluster_of_machines(tmp_path, ("one", "two")) as cluster:
+        shop = Shop(cluster, tmp_path / "shop")
+        shop.start()
+        with shop.under_load() as pages:
+            assert shop.deploy("VERSION=two").returncode == 0
+            wait_until(lambda: shop.page() == "hello two $(HOME)", "the new version responds")
+            failed = shop.deploy("VERSION=three\nSTART='echo no licence; exit 9'")
+            assert "web failed: it exits with code 9" in failed.stderr
+            assert "  no licence\n" in failed.stderr
+            assert "revision 2 is running" in failed.stderr
+            assert shop.cli("apps", "status", "shop").returncode == 0
+            assert shop.cli("apps", "rollback", "shop").stdout.startswith("revision 4 ")
+            wait_until(lambda: len(shop.objects("pods")) == 3, "the old pods are gone")
+        assert pages == {"hello one $(HOME)", "hello two $(HOME)"}
+        assert shop.page() == "hello one $(HOME)"
+
+        assert "keeps its data" in shop.cli("apps", "remove", "shop").stdout
+        wait_until(lambda: not shop.objects("pods"), "the pods are gone")
+        shop.start()
+        starts = shop.cli("exec", "-n", "shop", "deploy/db", "--", "cat", "/etc/starts")
+        assert starts.stdout == "start\nstart\n"
+        assert shop.cli("apps", "remove", "shop", "--volumes").returncode != 0
+        assert shop.cli("apps", "remove", "shop", "--volumes", "--yes").returncode == 0
+        wait_until(lambda: not shop.objects("pvc"), "the volume is gone")

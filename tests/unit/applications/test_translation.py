@@ -1,0 +1,150 @@
+"""The translation of resolved Compose projects."""
+
+from __future__ import annotations
+
+from base64 import b64decode
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from decube.applications.files import read_local_paths
+from decube.applications.names import reference_of
+from decube.applications.options import read_options
+from decube.applications.project import Findings, Project
+from decube.applications.translation import Inputs, translate
+from decube.kit.errors import Invalid
+
+Json = dict[str, Any]
+DATA = {"type": "volume", "source": "data", "target": "/data"}
+
+
+def run(services: Json, directory: Path = Path("/absent"), **top: object) -> tuple[Json, str]:
+    """Return the objects by reference, and the warnings."""
+    services = {name: {"image": "app", **service} for name, service in services.items()}
+    project = Project({"name": "shop", "services": services, **top}, directory)
+    inputs = Inputs(project, read_options(project), read_local_paths(project), {})
+    objects = translate(inputs, findings := Findings())
+    return {reference_of(obj): obj for obj in objects}, "\n".join(findings.warnings)
+
+
+def pod_of(workload: Json) -> Json:
+    return dict(workload["spec"]["template"]["spec"])
+
+
+def port(target: int, published: int | str = "", **fields: str) -> Json:
+    return {"target": target, "published": str(published), **fields}
+
+
+def bind(source: Path, **fields: object) -> Json:
+    return {"volumes": [{"type": "bind", "source": str(source), "target": "/x", **fields}]}
+
+
+@pytest.mark.parametrize(
+    ("service", "message"),
+    [
+        ({"future": 1}, "services.web.future: this version"),
+        ({"deploy": {"resources": {"limits": {"future": 1}}}}, "deploy.resources.limits.future"),
+        ({"devices": [{"source": "/dev/kvm"}]}, "services.web.devices"),
+        ({"user": "postgres"}, "services.web.user: write the number"),
+        ({"network_mode": "service:db"}, "services.web.network_mode"),
+        ({"volumes": [DATA], "scale": 2}, "only one replica"),
+        (bind(Path("/proc")), r"volumes\[0\]: cannot mount /proc"),
+        ({"extra_hosts": ["host=host-gateway"]}, "services.web.extra_hosts"),
+    ],
+)
+def test_what_cannot_work_is_an_error_with_its_key(service: Json, message: str) -> None:
+    with pytest.raises(Invalid, match=message):
+        run({"web": service})
+
+
+def test_a_key_without_effect_is_a_warning() -> None:
+    _, warnings = run({"web": {"networks": {"back": {"ipv4_address": "10.0.0.2"}}}})
+    assert warnings.startswith("services.web.networks.back.ipv4_address: has no effect")
+
+
+def test_only_ports_for_all_addresses_become_public() -> None:
+    ports = [port(80, 8080), port(81, 81, host_ip="127.0.0.1"), port(82)]
+    objects, warnings = run({"web": {"ports": ports}, "db": {"expose": ["5432"]}})
+    public = [obj for obj in objects.values() if obj["spec"].get("type")]
+    assert [(p["port"], p["targetPort"]) for obj in public for p in obj["spec"]["ports"]] == [
+        (8080, 80)
+    ]
+    assert objects["service/web"]["spec"]["clusterIP"] == "None"
+    assert "clusterIP" not in objects["service/db"]["spec"]
+    assert warnings.count("stays private") == 2
+
+
+@pytest.mark.parametrize(
+    ("host", "issuer"), [("shop.example.com", "acme"), ("shop.internal", "cluster-ca")]
+)
+def test_a_domain_replaces_the_published_port(host: str, issuer: str) -> None:
+    services = {"web": {"ports": [port(8000, 80)]}, "db": {"ports": [port(5432, 5432)]}}
+    objects, _ = run(services, **{"x-decube": {"domains": [host]}})  # type: ignore[arg-type]
+    ingress = objects[f"ingress/{host}"]
+    assert ingress["metadata"]["annotations"] == {"decube.io/certificate": issuer}
+    assert ingress["spec"]["tls"] == [{"hosts": [host], "secretName": f"{host}-tls"}]
+    assert pod_of(objects["deployment/web"])["containers"][0]["ports"][0]["containerPort"] == 8000
+    assert "service/web-published" not in objects
+
+
+def test_a_domain_never_infers_a_private_port() -> None:
+    options: Json = {"x-decube": {"domains": ["shop.example.com"]}}
+    with pytest.raises(Invalid, match="write SERVICE:PORT=shop"):
+        run({"admin": {"ports": [port(80, 80, host_ip="127.0.0.1")]}}, **options)
+
+
+def test_commands_and_variables_reach_the_container_unchanged() -> None:
+    web = {"entrypoint": ["sh"], "command": ["$(A) $$ $B"], "environment": {"A": "$(B)", "C": None}}
+    objects, _ = run({"web": web})
+    pod = pod_of(objects["deployment/web"])
+    container = pod["containers"][0]
+    assert (container["command"], container["args"]) == (["sh"], ["$$(A) $$$ $B"])
+    data = objects["secret/" + container["envFrom"][0]["secretRef"]["name"]]["data"]
+    assert {name: b64decode(value) for name, value in data.items()} == {"A": b"$(B)"}
+    assert pod["enableServiceLinks"] is False
+
+
+def test_services_with_a_volume_stop_first_and_share_a_node() -> None:
+    objects, _ = run({"a": {"volumes": [DATA]}, "b": {"volumes": [DATA]}, "c": {}})
+    assert objects["deployment/a"]["spec"]["strategy"] == {"type": "Recreate"}
+    first, second = (pod_of(objects[f"deployment/{name}"])["affinity"] for name in "ab")
+    assert first["podAffinity"] == second["podAffinity"]
+    assert first["podAntiAffinity"] != second["podAntiAffinity"]
+    assert objects["deployment/c"]["spec"]["strategy"]["rollingUpdate"]["maxUnavailable"] == 0
+
+
+def test_a_changed_file_changes_only_its_service_and_those_that_restart(tmp_path: Path) -> None:
+    file = tmp_path / "settings"
+    services = {
+        "a": bind(file),
+        "b": {"depends_on": {"a": {"restart": True}}},
+        "c": {"depends_on": {"a": {"condition": "service_started"}}},
+    }
+    file.write_text("one")
+    before, _ = run(services, tmp_path)
+    file.write_text("two")
+    after, _ = run(services, tmp_path)
+    changed = [name for name in before if name in after and before[name] != after[name]]
+    assert changed == ["deployment/a", "deployment/b"]
+
+
+def test_a_link_does_not_upload_a_file_from_elsewhere(tmp_path: Path) -> None:
+    (tmp_path / "site").mkdir()
+    (tmp_path / "private").write_text("key")
+    (tmp_path / "site/link").symlink_to(tmp_path / "private")
+    with pytest.raises(Invalid, match="link is not a file of this directory"):
+        run({"web": bind(tmp_path / "site")}, tmp_path)
+
+
+def test_an_empty_directory_becomes_a_volume_and_a_large_file_an_error(tmp_path: Path) -> None:
+    objects, _ = run({"db": bind(tmp_path / "pg")}, tmp_path)
+    assert "persistentvolumeclaim/bind-pg" in objects
+    (tmp_path / "dump").write_bytes(bytes(1_000_001))
+    with pytest.raises(Invalid, match="dump is larger than 1 MB"):
+        run({"db": bind(tmp_path / "dump")}, tmp_path)
+
+
+def test_two_services_cannot_share_a_name() -> None:
+    with pytest.raises(Invalid, match="need the name deployment/my-db"):
+        run({"my_db": {"command": ["a"]}, "my-db": {}})
