@@ -46,7 +46,9 @@ def literal(text: str) -> str:
     return re.sub(r"\$(?=[$(])", "$$", text)
 
 
-def translate_container(service: Service, image: str, findings: Findings) -> Object:
+def translate_container(
+    service: Service, image: str, identity: Object, findings: Findings
+) -> Object:
     """Return the container of a service, without its variables, ports and mounts."""
     model = service.model
     entrypoint, arguments = model.get("entrypoint"), model.get("command") or []
@@ -65,7 +67,7 @@ def translate_container(service: Service, image: str, findings: Findings) -> Obj
         "stdin": model.get("stdin_open"),
         "tty": model.get("tty"),
         "resources": _resources(service),
-        "securityContext": _security_context(service, findings),
+        "securityContext": _security_context(service, identity, findings),
         "readinessProbe": _probe(service, findings),
         "lifecycle": _lifecycle(service, findings),
     }
@@ -85,19 +87,10 @@ def fill_container(main: Object, mounts: Sequence[Object]) -> Object:
     }
 
 
-def numeric_id(name: str, key: str, findings: Findings) -> int | None:
-    """Return the number of a user or group. Only the image knows what other names mean."""
-    if name.isascii() and name.isdigit():
-        return int(name)
-    if name not in ("", "root"):
-        findings.error(key, f"write the number instead of {name}; `id` in the image shows it")
-    return 0 if name else None
-
-
 def _resources(service: Service) -> Object:
-    def quantities(section: Model, cpus: object, memory: object) -> Object:
-        cores = float(section.get("cpus") or cpus or 0)  # type: ignore[arg-type]
-        size_bytes = int(section.get("memory") or memory or 0)  # type: ignore[call-overload]
+    def quantities(section: Model, cpus: float | None, memory: str | None) -> Object:
+        cores = float(section.get("cpus") or cpus or 0)
+        size_bytes = int(section.get("memory") or memory or 0)
         cpu = {"cpu": f"{max(1, round(cores * 1000))}m"} if cores > 0 else {}
         return cpu | ({"memory": str(size_bytes)} if size_bytes > 0 else {})
 
@@ -108,16 +101,14 @@ def _resources(service: Service) -> Object:
     return without_empty({"limits": limits, "requests": dict.fromkeys(limits, "0") | requests})
 
 
-def _security_context(service: Service, findings: Findings) -> Object:
+def _security_context(service: Service, identity: Object, findings: Findings) -> Object:
     model = service.model
-    user, _, group = model.get("user", "").partition(":")
     capabilities = {
         field: [name.upper().removeprefix("CAP_") for name in model.get(f"cap_{field}") or ()]
         for field in ("add", "drop")
     }
-    context = {
-        "runAsUser": numeric_id(user, service.path("user"), findings),
-        "runAsGroup": numeric_id(group, service.path("user"), findings),
+    context: Object = {
+        **identity,
         "privileged": model.get("privileged"),
         "readOnlyRootFilesystem": model.get("read_only"),
         "capabilities": without_empty(capabilities),

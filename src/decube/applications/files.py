@@ -15,6 +15,16 @@ if TYPE_CHECKING:
 SIZE_BYTES_MAX: Final = 1_000_000
 """For all files of a service, which share a Secret."""
 _ENTRIES_MAX: Final = 300
+_SYSTEM_DIRECTORIES: Final = (
+    "/dev",
+    "/lib",
+    "/proc",
+    "/run",
+    "/sys",
+    "/usr",
+    "/var/lib/docker",
+    "/var/run",
+)
 
 
 class File(NamedTuple):
@@ -53,7 +63,9 @@ def _read(path: Path, project_directory: Path) -> LocalPath:
             if len(file.content) > SIZE_BYTES_MAX:
                 return LocalPath("too large", {})
             return LocalPath("file", {"": file})
-        if not path.resolve().is_relative_to(project_directory):
+        # Docker would create a missing directory, also outside the project.
+        is_data = path.suffix != ".sock" and not any(map(path.is_relative_to, _SYSTEM_DIRECTORIES))
+        if not path.resolve().is_relative_to(project_directory) and (path.exists() or not is_data):
             return LocalPath("unusable", {}, "it is outside the project, and nodes do not have it")
         return _read_directory(path.resolve()) if path.exists() else LocalPath("missing", {})
     except OSError as error:

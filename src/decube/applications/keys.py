@@ -53,7 +53,7 @@ RULES: Final = (
     _supported(_S, "command entrypoint working_dir stdin_open tty", "as with Docker"),
     _supported(_S, "environment", "a Secret, from which the container gets its variables"),
     _supported(_S, "labels annotations", "annotations of the pods"),
-    _supported(_S, "user group_add", "numbers and `root`; another name is an error"),
+    _supported(_S, "user group_add", "a name is looked up in the image, which needs `cat`"),
     _supported(_S, "cap_add cap_drop privileged read_only sysctls", "the security context"),
     _supported(_S, "security_opt", "`no-new-privileges` and `unconfined`; others are an error"),
     _supported(_S, "cpus mem_limit mem_reservation", "limits and requests"),

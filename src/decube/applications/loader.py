@@ -50,7 +50,7 @@ def load_project(source: Source, directory: Path, findings: Findings) -> Project
     has_file = any((directory / name).exists() for name in _FILE_NAMES)
     if source.files or has_file or os.environ.get("COMPOSE_FILE"):
         root = (directory / source.files[0]).parent if source.files else directory
-        _require_utf8([directory / file for file in source.env_files] or [root / ".env"])
+        _check_env_files([directory / file for file in source.env_files] or [root / ".env"])
         return Project(json.loads(_run_loader(source, directory, findings)), root.resolve())
     for name in _DOCKERFILE_NAMES:
         if (directory / name).is_file():
@@ -61,13 +61,16 @@ def load_project(source: Source, directory: Path, findings: Findings) -> Project
     )
 
 
-def _require_utf8(env_files: Sequence[Path]) -> None:
-    """Name the cause for files of Windows PowerShell, of which the loader names one character."""
+def _check_env_files(env_files: Sequence[Path]) -> None:
+    """Reject the forms that the loader would misread, or reject without naming the cause."""
     for file in env_files:
         if file.is_file() and os.access(file, os.R_OK):
             with file.open("rb") as stream:
-                if stream.read(2) in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE):
-                    raise Invalid(f"{file} is in UTF-16: save it as UTF-8")
+                start = stream.read(1 << 16)
+            if start.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+                raise Invalid(f"{file} is in UTF-16: save it as UTF-8")
+            if b"\r" in start and b"\n" not in start:
+                raise Invalid(f"the lines of {file} end with CR alone: save it with LF")
 
 
 def _run_loader(source: Source, directory: Path, findings: Findings) -> str:

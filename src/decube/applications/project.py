@@ -59,7 +59,8 @@ class Service(NamedTuple):
     @property
     def replicas(self) -> int:
         """The number of its containers."""
-        return int(self.model.get("scale", self.deploy.get("replicas", 1)))
+        count: int = self.model.get("scale", self.deploy.get("replicas", 1))
+        return count
 
     def path(self, key: str) -> str:
         """Return the path of one of its keys, for findings."""

@@ -240,7 +240,7 @@ def _service_of(obj: Object) -> str:
 
 
 def _is_public(obj: Object) -> bool:
-    return obj["kind"] == "Ingress" or obj.get("spec", {}).get("type") == "LoadBalancer"
+    return bool(obj["kind"] == "Ingress" or obj.get("spec", {}).get("type") == "LoadBalancer")
 
 
 def _claims_of(pod: Object) -> set[str]:

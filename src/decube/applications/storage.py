@@ -162,7 +162,9 @@ class Storage:
             self._findings.error(key, f"{shown} does not exist")
         else:
             claim = object_name(f"bind-{shown}")
-            self._findings.warn(key, f"{shown} has no files, so it becomes the volume {claim}")
+            self._findings.warn(
+                key, f"{shown} has no files here, so it becomes the empty volume {claim}"
+            )
             self._create_claim(claim, claim)
             self._mount_claim(claim, mount)
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from graphlib import TopologicalSorter
 from typing import TYPE_CHECKING, NamedTuple
 
+from decube.applications.identity import Accounts, translate_identity
 from decube.applications.keys import check_keys
 from decube.applications.names import RESOURCES, TEMPLATE_ANNOTATION, object_name, reference_of
 from decube.applications.network import resolve_domains, translate_network
@@ -24,12 +25,18 @@ if TYPE_CHECKING:
 
 
 class Inputs(NamedTuple):
-    """All that the objects depend on. `images` has the built ones, by service."""
+    """All that the objects depend on. The built `images`, and `accounts`, are by service."""
 
     project: Project
     options: Options
     local_paths: Mapping[str, LocalPath]
     images: Mapping[str, str]
+    accounts: Mapping[str, Accounts] = {}
+
+    def image_of(self, service: Service) -> str:
+        """Return a service's image. One that is not built yet has Compose's name for it."""
+        default = f"{self.project.name}-{service.name}"
+        return self.images.get(service.key) or service.model.get("image") or default
 
 
 def translate(inputs: Inputs, findings: Findings) -> list[Object]:
@@ -56,9 +63,8 @@ def translate(inputs: Inputs, findings: Findings) -> list[Object]:
         workload = Workload(
             application=project.name,
             service=service,
-            image=inputs.images.get(key)
-            or service.model.get("image")
-            or f"{project.name}-{service.name}",
+            image=inputs.image_of(service),
+            identity=translate_identity(service, inputs.accounts.get(key), findings),
             storage=storages[key],
             http_port=next((domain.port for domain in domains if domain.service == key), 0),
             runs_once=_runs_once(service, needs),

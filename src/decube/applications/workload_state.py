@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.resource import Object
 
-_HOPELESS: Final = ("ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
+PULL_FAILURES: Final = ("ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
 
 
 class WorkloadState(NamedTuple):
@@ -52,7 +52,7 @@ def judge(workload: Object, pods: Sequence[Object], earlier: Mapping[str, int]) 
         for status in _statuses(pod):
             reason = (status["state"].get("waiting") or {}).get("reason", "")
             here = state._replace(pod=name, container=status["name"])
-            if reason in _HOPELESS:
+            if reason in PULL_FAILURES:
                 return here._replace(phase="failed", detail="its image cannot be pulled")
             if restarts > restarts_max and (last := status.get("lastState", {}).get("terminated")):
                 detail = f"it exits with code {last['exitCode']}"

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.applications.containers import (
     fill_container,
     literal,
-    numeric_id,
     seconds_of,
     translate_container,
 )
@@ -26,6 +25,7 @@ from decube.applications.network import HTTP_PORT_NAME, ports_of
 from decube.applications.storage import hashed_secret
 
 if TYPE_CHECKING:
+    from decube.applications.identity import Identity
     from decube.applications.project import Findings, Service
     from decube.applications.storage import Storage
     from decube.client.kubernetes.resource import Object
@@ -50,6 +50,7 @@ class Workload(NamedTuple):
     application: str
     service: Service
     image: str
+    identity: Identity
     storage: Storage
     http_port: int
     """The port for its domains, or 0."""
@@ -139,7 +140,7 @@ def _long_running(workload: Workload, template: Object) -> Object:
 
 def _container(workload: Workload, findings: Findings) -> tuple[Object, list[Object]]:
     service = workload.service
-    container = translate_container(service, workload.image, findings)
+    container = translate_container(service, workload.image, workload.identity.container, findings)
     # A variable without a value was not set when the file was loaded, and stays unset.
     stated = service.model.get("environment") or {}
     variables = {name: value for name, value in stated.items() if value is not None}
@@ -173,11 +174,8 @@ def _pod_spec(workload: Workload, container: Object, findings: Findings) -> Obje
     service, storage = workload.service, workload.storage
     model, lifecycle = service.model, container.get("lifecycle", {})
     drain_s = _DRAIN_S if "sleep" in lifecycle.get("preStop", {}) else 0
-    key = service.path("group_add")
     security = {
-        "supplementalGroups": [
-            numeric_id(str(g), key, findings) for g in model.get("group_add", ())
-        ],
+        "supplementalGroups": workload.identity.supplemental_groups,
         "sysctls": [
             {"name": name, "value": text} for name, text in model.get("sysctls", {}).items()
         ],

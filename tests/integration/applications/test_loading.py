@@ -58,6 +58,7 @@ def test_variables_overrides_profiles_and_extends_are_resolved() -> None:
         ({"compose.yaml": "services: {web: {image: a, x-decube: {a: b}}}"}, "to the top level"),
         ({"compose.yaml": WEB + "\nx-decube: {domain: a}"}, "unknown field `domain`"),
         ({"compose.yaml": WEB, ".env": "TAG=2".encode("utf-16")}, "UTF-16"),
+        ({"compose.yaml": WEB, ".env": "A=1\rTAG=2\r"}, "CR alone"),
         ({"compose.yaml": WEB, ".env": 'TAG="hunter2'}, "unterminated"),
     ],
 )

@@ -46,7 +46,7 @@ def bind(source: Path, **fields: object) -> Json:
         ({"future": 1}, "services.web.future: this version"),
         ({"deploy": {"resources": {"limits": {"future": 1}}}}, "deploy.resources.limits.future"),
         ({"devices": [{"source": "/dev/kvm"}]}, "services.web.devices"),
-        ({"user": "postgres"}, "services.web.user: write the number"),
+        (bind(Path("/absent/docker.sock")), "cannot mount /absent/docker.sock"),
         ({"network_mode": "service:db"}, "services.web.network_mode"),
         ({"volumes": [DATA], "scale": 2}, "only one replica"),
         (bind(Path("/proc")), r"volumes\[0\]: cannot mount /proc"),
@@ -143,6 +143,12 @@ def test_an_empty_directory_becomes_a_volume_and_a_large_file_an_error(tmp_path:
     (tmp_path / "dump").write_bytes(bytes(1_000_001))
     with pytest.raises(Invalid, match="dump is larger than 1 MB"):
         run({"db": bind(tmp_path / "dump")}, tmp_path)
+
+
+def test_a_user_that_was_not_looked_up_is_never_root() -> None:
+    objects, _ = run({"db": {"user": "postgres:20"}})
+    context = pod_of(objects["deployment/db"])["containers"][0]["securityContext"]
+    assert context == {"runAsGroup": 20, "runAsNonRoot": True}
 
 
 def test_two_services_cannot_share_a_name() -> None:

@@ -14,6 +14,8 @@ from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import Denied, Invalid
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from decube.applications.objects import Application
     from decube.applications.translation import Inputs
     from decube.client.kubernetes.resource import Object
@@ -96,6 +98,8 @@ def deploy(
     namespace = cluster.namespace or project.name
     # Errors in the file need no server.
     objects = _translate(inputs, options.flags({}), is_shown=dry_run and output != "table")
+    if dry_run:
+        _print_warnings(list(_limits_of_a_dry_run(inputs)))
     if dry_run and output != "table":
         _print_objects(objects, namespace, output)
     else:
@@ -153,6 +157,8 @@ class _Deployment:
         return flags, not classes[0]
 
     async def _roll_out(self, session: Session, flags: dict[str, Any], output: str) -> None:
+        from decube.applications.accounts import read_accounts
+        from decube.applications.identity import has_names
         from decube.applications.revisions import Revision, read_revisions, without_secret_data
         from decube.applications.rollout import Rollout
         from decube.cli.applications.builds import build_images
@@ -161,7 +167,12 @@ class _Deployment:
         application = self._application(session)
         await application.ensure_namespace()
         images = await build_images(application, self.inputs.project)
-        objects = _translate(self.inputs._replace(images=images), flags, is_shown=False)
+        inputs = self.inputs._replace(images=images)
+        accounts = {
+            service.key: await read_accounts(application, service, inputs.image_of(service))
+            for service in filter(has_names, inputs.project.services)
+        }
+        objects = _translate(inputs._replace(accounts=accounts), flags, is_shown=False)
         revision = Revision(application.name, self.namespace, without_secret_data(objects), flags)
         history = await read_revisions(session.api, self.namespace, application.name)
         display = RolloutDisplay(application)
@@ -182,6 +193,16 @@ def _translate(inputs: "Inputs", flags: dict[str, Any], *, is_shown: bool) -> "l
     return objects
 
 
+def _limits_of_a_dry_run(inputs: "Inputs") -> "Iterator[str]":
+    from decube.applications.identity import has_names
+
+    for service in inputs.project.services:
+        if "build" in service.model:
+            yield f"{service.path('build')}: in a dry run, the image is only a placeholder"
+        if has_names(service):
+            yield f"{service.path('user')}: a dry run leaves out users and groups that have names"
+
+
 def _print_warnings(warnings: list[str]) -> None:
     from decube.cli.terminal.table import escape_controls
 
@@ -195,7 +216,9 @@ def _print_objects(objects: "list[Object]", namespace: str, output: str) -> None
     if output == "name":
         print_line("\n".join(map(reference_of, objects)))
         return
-    items = [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}]
+    items: list[Object] = [
+        {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}
+    ]
     items += [obj | {"metadata": obj["metadata"] | {"namespace": namespace}} for obj in objects]
     print_object({"apiVersion": "v1", "kind": "List", "items": items}, output)
 
