@@ -15,16 +15,9 @@ if TYPE_CHECKING:
 SIZE_BYTES_MAX: Final = 1_000_000
 """For all files of a service, which share a Secret."""
 _ENTRIES_MAX: Final = 300
-_SYSTEM_DIRECTORIES: Final = (
-    "/dev",
-    "/lib",
-    "/proc",
-    "/run",
-    "/sys",
-    "/usr",
-    "/var/lib/docker",
-    "/var/run",
-)
+_SYSTEM_DIRECTORIES: Final = ("/dev", "/run", "/var/lib/docker", "/var/run")
+_KERNEL_DIRECTORIES: Final = ("/lib/modules", "/proc", "/sys", "/usr/src")
+"""These describe the machine on which a container runs, so they mean those of its node."""
 
 
 class File(NamedTuple):
@@ -37,7 +30,7 @@ class File(NamedTuple):
 class LocalPath(NamedTuple):
     """What is at a path. `files` are by relative path, which is "" for a single file."""
 
-    state: Literal["file", "directory", "missing", "too large", "unusable"]
+    state: Literal["file", "directory", "missing", "too large", "of the node", "unusable"]
     files: dict[str, File]
     reason: str = ""
 
@@ -57,6 +50,9 @@ def read_local_paths(project: Project) -> dict[str, LocalPath]:
 
 
 def _read(path: Path, project_directory: Path) -> LocalPath:
+    is_inside = path.is_relative_to(project_directory)
+    if not is_inside and any(map(path.is_relative_to, _KERNEL_DIRECTORIES)):
+        return LocalPath("of the node", {})
     try:
         if path.is_file():
             file = _read_file(path)

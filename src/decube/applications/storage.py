@@ -150,6 +150,9 @@ class Storage:
         may_create = (mount.get("bind") or {}).get("create_host_path", True)
         if is_source_code:
             self._findings.warn(key, f"{shown} is not mounted: the image is built from it")
+        elif local.state == "of the node":
+            self._findings.warn(key, f"{shown} is that of the node, and read-only")
+            self._mount({"hostPath": {"path": mount["source"]}}, mount["target"], readOnly=True)
         elif local.state == "unusable":
             self._findings.error(key, f"cannot mount {shown}: {local.reason}")
         elif local.state == "too large":

@@ -257,7 +257,9 @@ def _node_requirements(service: Service, findings: Findings) -> list[Object]:
         system, _, rest = platform.partition("/")
         architecture = rest.partition("/")[0]
         architecture = {"x86_64": "amd64", "aarch64": "arm64"}.get(architecture, architecture)
-        if system != "linux":
+        if runtime := service.model.get("runtime") if system != "linux" else "":
+            findings.warn(service.path("platform"), f"{platform} needs the RuntimeClass {runtime}")
+        elif system != "linux":
             findings.error(service.path("platform"), f"nodes run Linux, not {system}")
         elif architecture:
             required.append(("kubernetes.io/arch", "In", architecture))

@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from tests.support.cli import InnerCli
 from tests.support.nodes.containerd import IMAGE
+from tests.support.nodes.images import Image
 from tests.support.nodes.machines import cluster_of_machines
+from tests.support.nodes.traefik import write_traefik_archive
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 
@@ -74,14 +76,16 @@ class Shop:
         for name, text in {"compose.yaml": COMPOSE, "fetch": FETCH, "word.txt": "hello"}.items():
             (directory / name).write_text(text)
 
-    def deploy(self, variables: str) -> CompletedProcess[str]:
+    def deploy(self, variables: str, *flags: str) -> CompletedProcess[str]:
         (self._directory / ".env").write_text(variables)
-        return self.cli("deploy", "-f", str(self._directory / "compose.yaml"), "--timeout", "3m")
+        file = str(self._directory / "compose.yaml")
+        return self.cli("deploy", "-f", file, "--timeout", "3m", *flags)
 
     def page(self) -> str:
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        request = urllib.request.Request(self.url, headers={"Host": "shop.test"})  # noqa: S310
         try:
-            with opener.open(self.url, timeout=10) as response:
+            with opener.open(request, timeout=10) as response:
                 return str(response.read().decode().strip())
         except OSError as error:
             return repr(error)
@@ -150,3 +154,66 @@ def test_no_request_fails_in_deployments_and_volumes_survive(tmp_path: Path) -> 
         assert shop.cli("apps", "remove", "shop", "--volumes").returncode != 0
         assert shop.cli("apps", "remove", "shop", "--volumes", "--yes").returncode == 0
         wait_until(lambda: not shop.objects("pvc"), "the volume is gone")
+
+
+SINGLE = """
+name: shop
+services:
+  NAME:
+    image: docker.io/library/shop:1
+    user: app:staff
+    stop_grace_period: 3s
+    command:
+    - sh
+    - -c
+    - >-
+      trap 'sleep 1; echo stop >>/data/log; exit' TERM;
+      echo start $$(id -u):$$(id -g) >>/data/log; sleep 1000 & wait
+    volumes: ["data:/data"]
+volumes: {data: }
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_a_service_with_a_volume_never_runs_twice(tmp_path: Path) -> None:
+    users = {"etc/passwd": b"app:x:70:70::/:/bin/sh\n", "etc/group": b"staff:x:50:\n"}
+    with cluster_of_machines(tmp_path, ("one",)) as cluster:
+        cluster.agents[0].images.mkdir()
+        archive = Image(files=users).archive("docker.io/library/shop:1")
+        (cluster.agents[0].images / "shop.tar").write_bytes(archive)
+        shop = Shop(cluster, tmp_path / "shop")
+
+        def deploy(name: str) -> CompletedProcess[str]:
+            (tmp_path / "shop/compose.yaml").write_text(SINGLE.replace("NAME", name))
+            return shop.deploy("")
+
+        def log() -> str:
+            return shop.cli("exec", "-n", "shop", "deploy/renamed", "--", "cat", "/data/log").stdout
+
+        wait_until(lambda: deploy("db").returncode == 0, "the node has imported the image", 90)
+        assert deploy("renamed").returncode == 0
+        assert [obj["metadata"]["name"] for obj in shop.objects("deploy,svc")] == ["renamed"] * 2
+        pod = shop.objects("pods")[0]["metadata"]["name"]
+        assert shop.cli("delete", "pod", pod, "-n", "shop").returncode == 0
+        wait_until(lambda: log().count("start") == 3, "the successor runs", 90)
+        assert log() == "stop\n".join(["start 70:50\n"] * 3)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_a_domain_is_served_without_a_gap(tmp_path: Path) -> None:
+    archive = write_traefik_archive(tmp_path)
+    with cluster_of_machines(tmp_path, ("one",)) as cluster:
+        cluster.agents[0].images.mkdir()
+        archive.rename(cluster.agents[0].images / archive.name)
+        shop = Shop(cluster, tmp_path / "shop")
+        done = shop.deploy("VERSION=one", "--domain", "shop.test", "--certificate", "none")
+        assert done.stdout == "revision 1 of shop is running at http://shop.test\n", done.stderr
+        shop.url = shop.url.removesuffix(":8088")
+        wait_until(lambda: shop.page() == "hello one $(HOME)", "the domain is served")
+        with shop.under_load() as pages:
+            assert shop.deploy("VERSION=two").stdout.endswith(" at http://shop.test\n")
+            assert shop.deploy("VERSION=three\nSTART='exit 9'").returncode != 0
+            wait_until(lambda: len(shop.objects("pods")) == 3, "the old pods are gone")
+        assert pages == {"hello one $(HOME)", "hello two $(HOME)"}

@@ -138,6 +138,7 @@ def open_view(page: Page, name: str) -> None:
 def test_every_page_shows_its_content_and_is_accessible(page: Page) -> None:
     contents = {
         "Overview": "2 of 2 ready",
+        "Applications": "There are no applications.",
         "Pods": "web-",
         "Deployments": "2/2",
         "Services": "kubernetes",

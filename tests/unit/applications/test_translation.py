@@ -49,7 +49,8 @@ def bind(source: Path, **fields: object) -> Json:
         (bind(Path("/absent/docker.sock")), "cannot mount /absent/docker.sock"),
         ({"network_mode": "service:db"}, "services.web.network_mode"),
         ({"volumes": [DATA], "scale": 2}, "only one replica"),
-        (bind(Path("/proc")), r"volumes\[0\]: cannot mount /proc"),
+        (bind(Path("/etc")), r"volumes\[0\]: cannot mount /etc"),
+        ({"platform": "windows/amd64"}, "services.web.platform"),
         ({"extra_hosts": ["host=host-gateway"]}, "services.web.extra_hosts"),
     ],
 )
@@ -149,6 +150,12 @@ def test_a_user_that_was_not_looked_up_is_never_root() -> None:
     objects, _ = run({"db": {"user": "postgres:20"}})
     context = pod_of(objects["deployment/db"])["containers"][0]["securityContext"]
     assert context == {"runAsGroup": 20, "runAsNonRoot": True}
+
+
+def test_directories_of_the_kernel_are_those_of_the_node() -> None:
+    pod = pod_of(run({"exporter": bind(Path("/proc"))})[0]["deployment/exporter"])
+    assert pod["volumes"][0]["hostPath"] == {"path": "/proc"}
+    assert pod["containers"][0]["volumeMounts"][0]["readOnly"] is True
 
 
 def test_two_services_cannot_share_a_name() -> None:

@@ -67,6 +67,7 @@ const objects = () => preload("objects", import("./views/objects.js"));
 /** The list view and the detail view, by the first segment of the path. */
 const VIEWS = {
   "": [Overview],
+  applications: [later(() => import("./views/applications.js"), "Applications")],
   clusters: [Clusters],
   create: [later(() => import("./views/create.js"), "Create")],
   executors: [later(jobs, "Executors")],
