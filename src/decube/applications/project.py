@@ -59,8 +59,7 @@ class Service(NamedTuple):
     @property
     def replicas(self) -> int:
         """The number of its containers."""
-        count: int = self.model.get("scale", self.deploy.get("replicas", 1))
-        return count
+        return int(self.model["scale"] if "scale" in self.model else self.deploy.get("replicas", 1))
 
     def path(self, key: str) -> str:
         """Return the path of one of its keys, for findings."""

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.cli import InnerCli
+from tests.support.cli import Cli, InnerCli
 from tests.support.nodes.containerd import IMAGE
 from tests.support.nodes.images import Image
 from tests.support.nodes.machines import cluster_of_machines
@@ -217,3 +217,31 @@ def test_a_domain_is_served_without_a_gap(tmp_path: Path) -> None:
             assert shop.deploy("VERSION=three\nSTART='exit 9'").returncode != 0
             wait_until(lambda: len(shop.objects("pods")) == 3, "the old pods are gone")
         assert pages == {"hello one $(HOME)", "hello two $(HOME)"}
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_a_lone_dockerfile_is_built_and_a_change_sends_one_layer(tmp_path: Path) -> None:
+    builder, policy = tmp_path / "buildah", tmp_path / ".config/containers/policy.json"
+    policy.parent.mkdir(parents=True)
+    policy.write_text(json.dumps({"default": [{"type": "insecureAcceptAnything"}]}))
+    storage = f"--root {tmp_path}/root --runroot {tmp_path}/run --storage-driver vfs"
+    builder.write_text(f'#!/bin/sh\nHOME={tmp_path} exec {require("buildah")} {storage} "$@"\n')
+    builder.chmod(0o755)
+    with cluster_of_machines(tmp_path, ("one",)) as cluster, pytest.MonkeyPatch.context() as patch:
+        shop, context = Shop(cluster, tmp_path / "unused"), tmp_path / "shop"
+        Image().unpack(context / "base")
+        (context / "Dockerfile").write_text(
+            "FROM scratch\nCOPY base /\nCOPY index.html /www/\nEXPOSE 8088\n"
+            'CMD ["/bin/httpd", "-fp", "8088", "-h", "/www"]\n'
+        )
+        patch.chdir(context)
+        cli = Cli({"KUBECONFIG": str(cluster.kubeconfig), "DECUBE_BUILDER": str(builder)})
+        for version, sent in (("one", 2), ("two", 1)):
+            (context / "index.html").write_text(version)
+            done = cli("deploy")
+            assert f"web: sent {sent} of 2 layers" in done.stderr
+            assert done.stdout.endswith(":8088\n"), done.stderr
+            wait_until(lambda version=version: shop.page() == version, "it responds")  # type: ignore[misc]
+        assert cli("apps", "rollback", "shop").returncode == 0
+        wait_until(lambda: shop.page() == "one", "the first image responds")

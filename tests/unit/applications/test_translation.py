@@ -46,7 +46,7 @@ def bind(source: Path, **fields: object) -> Json:
         ({"future": 1}, "services.web.future: this version"),
         ({"deploy": {"resources": {"limits": {"future": 1}}}}, "deploy.resources.limits.future"),
         ({"devices": [{"source": "/dev/kvm"}]}, "services.web.devices"),
-        (bind(Path("/absent/docker.sock")), "cannot mount /absent/docker.sock"),
+        (bind(Path("/elsewhere/docker.sock")), "cannot mount /elsewhere/docker.sock"),
         ({"network_mode": "service:db"}, "services.web.network_mode"),
         ({"volumes": [DATA], "scale": 2}, "only one replica"),
         (bind(Path("/etc")), r"volumes\[0\]: cannot mount /etc"),

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 # They run a process, or print a text in a format of its own.
 WITHOUT_OUTPUT = {
+    "apps logs",
     "cluster run",
     "cluster version",
     "cluster completion",
