@@ -366,6 +366,7 @@ class _NodeAgent:
                 networks,
                 self._network.host_ports.list_mappings,
             ),
+            "virtual-addresses": partial(self._hold_virtual_addresses, reserved),
             "network": partial(
                 self._network.run,
                 node_services,
@@ -376,6 +377,21 @@ class _NodeAgent:
                 record_service_warning=self.node.events.record_service_warning,
             ),
         }
+
+    async def _hold_virtual_addresses(self, reserved: ReservedAddressTracker) -> None:
+        await reserved.has_virtual_addresses.wait()
+        from decube.agent.virtual_addresses import holder, manager  # noqa: PLC0415 - optional
+
+        context = holder.HolderContext(
+            self._options.name,
+            lambda: self.addresses.own_addresses[0],
+            self._servers.client_config,
+            self.problems,
+            self.node.events,
+            self._clock,
+        )
+        servers, services, nodes = self._servers.addresses, self._services, self._nodes
+        await manager.VirtualAddressManager(context, reserved, servers, services, nodes).run()
 
 
 async def _read_runtime_version(runtime: ContainerRuntime, options: AgentOptions) -> str:

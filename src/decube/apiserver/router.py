@@ -67,7 +67,7 @@ from decube.kit.ids import RandomIds
 from decube.kit.version import product_version
 from decube.kube.errors import StatusError, bad_request
 from decube.kube.kinds import API_SERVICES, REVIEW_GROUPS
-from decube.kube.networks import NETWORKS_PATH, RESERVED_ADDRESSES_PATH
+from decube.kube.networks import NETWORKS_PATH, RESERVED_ADDRESSES_PATH, VIRTUAL_ADDRESSES_PATH
 from decube.kube.usage.kinds import USAGE_GROUPS
 from decube.kube.version import GIT_VERSION
 from decube.registry.storage.node_leases import LeaseRenewalFastPath, NodeLeaseStore
@@ -80,6 +80,7 @@ if TYPE_CHECKING:
     from decube.apiserver.handlers.aggregated import AggregatedApiHandler
     from decube.apiserver.handlers.job_resources import JobResourceHandler
     from decube.apiserver.handlers.machine_join import MachineRegistrar
+    from decube.apiserver.handlers.virtual_addresses import VirtualAddressHandler
     from decube.apiserver.health import ApiServerReadinessTracker
     from decube.apiserver.http.request import ApiRequest
     from decube.apiserver.identity.signers import NodeCertificateSigner
@@ -89,10 +90,12 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.kube.usage.reports import ResourceUsageCache
     from decube.model.job_resources import JobResources
+    from decube.model.virtual_addresses import VirtualAddressConfig
     from decube.registry.cache.listers import ObjectLister
     from decube.registry.cache.watch_caches import WatchCacheManager
     from decube.registry.options import WriteOptions
     from decube.registry.service import Registry
+    from decube.store.protocol import Store
 
 VERSION: Final = {
     "major": "1",
@@ -152,6 +155,7 @@ class Router:
         self._jobs: JobResourceHandler | None = None
         self._images: Callable[[], ImageService] | None = None
         self._listers = listers
+        self._virtual_addresses: VirtualAddressHandler | None = None
         self._clock = clock
         self._definitions = watch_caches.definitions
         accounts = ServiceAccountAuthenticator(
@@ -205,6 +209,13 @@ class Router:
     def serve_images(self, service: Callable[[], ImageService]) -> None:
         """Add the paths of the cluster's images."""
         self._images = service
+
+    def serve_virtual_addresses(self, store: Store, config: VirtualAddressConfig) -> None:
+        """Tell agents about virtual addresses, and serve their claims."""
+        from decube.apiserver.handlers import virtual_addresses  # noqa: PLC0415 - optional
+
+        self._virtual_addresses = virtual_addresses.VirtualAddressHandler(store, config)
+        self._reserved_addresses.virtual_addresses = config
 
     async def route(  # noqa: C901, PLR0911 - the steps of a request, in their order
         self, request: ApiRequest
@@ -331,6 +342,11 @@ class Router:
             return json_response(self._registry.networks.to_fields())
         if (request.method, request.path) == ("GET", RESERVED_ADDRESSES_PATH):
             return await self._reserved_addresses.handle(request)
+        is_claim = request.method == "POST" and request.path.startswith(VIRTUAL_ADDRESSES_PATH)
+        if is_claim and self._virtual_addresses is not None:
+            user = await self.access.authenticate_request(request)
+            node = request.path.removeprefix(VIRTUAL_ADDRESSES_PATH)
+            return await self._virtual_addresses.handle(user, request, node)
         return await self._node_join.handle(request)
 
     async def _route_image_request(

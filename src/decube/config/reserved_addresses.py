@@ -34,6 +34,8 @@ def reserved_addresses_of_server(settings: Settings) -> ReservedAddressSet:
         hosts.append(address.host)
     entries += _reserve_store_endpoints(settings)
     entries += (parse_reserved_address(text, _SETTING) for text in orchestrator.reserved_addresses)
+    if orchestrator.virtual_address:
+        entries.append(parse_reserved_address(orchestrator.virtual_address, "the servers' APIs"))
     return ReservedAddressSet(entries, filter(_is_address_of_one_machine, hosts))
 
 

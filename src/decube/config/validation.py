@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING, Final
 
 from decube.config import clusters, listeners, replication
 from decube.config.keys import keys, setting_value
 from decube.kit.durations import Duration
 from decube.model.cluster_networks import describe_conflict
+from decube.model.virtual_addresses import POOL_SIZE_MAX, pool_addresses
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator
@@ -51,6 +53,7 @@ def validate_settings(
         *_validate_durations(settings, given),
         *_validate_timeouts(settings),
         *_validate_networks(settings),
+        *_validate_virtual_addresses(settings),
     ]
     return [line + origin_of(line.partition(":")[0]) for line in errors] + list(
         _validate_store(settings, origin_of)
@@ -116,6 +119,30 @@ def _validate_networks(settings: Settings) -> Iterator[str]:
     pods, services = settings.orchestrator.pod_network, settings.orchestrator.service_network
     if pods and services and (conflict := describe_conflict(pods, services)):
         yield conflict
+
+
+def _validate_virtual_addresses(settings: Settings) -> Iterator[str]:
+    orchestrator, node = settings.orchestrator, settings.node
+    pool, api = pool_addresses(orchestrator.load_balancer_pool), orchestrator.virtual_address
+    if len(pool) > POOL_SIZE_MAX:
+        yield f"orchestrator.load_balancer_pool: it has more than {POOL_SIZE_MAX} addresses"
+    own = {node.advertise_host, *(peer.host for peer in node.peer_addresses)}
+    cidrs = f"{orchestrator.pod_network},{orchestrator.service_network}".split(",")
+    networks = [ip_network(cidr.strip()) for cidr in cidrs if cidr]
+    for key, ips in (("virtual_address", (api,) if api else ()), ("load_balancer_pool", pool)):
+        if taken := sorted(own.intersection(ips)):
+            yield f"orchestrator.{key}: {taken[0]} is a server's own address: choose a free one"
+        for network in networks:
+            if any(ip_address(ip) in network for ip in ips):
+                yield f"orchestrator.{key}: it overlaps the cluster's network {network}"
+    if api in pool:
+        yield f"orchestrator.virtual_address: {api} is also in orchestrator.load_balancer_pool"
+    listener, wildcard = orchestrator.address, "[::]" if ":" in api else ""
+    if api and not (listener.host == "::" if wildcard else listener.is_any):
+        yield (
+            "orchestrator.virtual_address: the API must listen on all interfaces: set "
+            f"orchestrator.address to {wildcard}:{listener.port}"
+        )
 
 
 def _validate_durations(settings: Settings, given: Collection[str]) -> Iterator[str]:

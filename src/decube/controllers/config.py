@@ -40,6 +40,8 @@ class ControllerConfig:
     node_grace_s: float = NODE_MONITOR_GRACE_S
     networks: ClusterNetworks = DEFAULT_NETWORKS
     reserved: Callable[[], ReservedAddressSet] = ReservedAddressSet
+    load_balancer_pool: tuple[str, ...] = ()
+    """The IPs that LoadBalancer Services can get."""
     namespace_content: NamespaceContent | None = None
     ingress_identity: IngressIdentity
     web_urls: Callable[[], Sequence[str] | None] = tuple

@@ -3,6 +3,7 @@
 A Service is left alone if it has a `loadBalancerClass`, or if another field manager has written its
 `status.loadBalancer`. The nodes give each port to the oldest Service that has it, unless it is
 reserved. The others get a warning, and no addresses if they are left without any port.
+With a pool, most Services belong to `load_balancer_pool.py` instead.
 """
 
 from __future__ import annotations
@@ -14,7 +15,12 @@ from typing_extensions import override
 
 from decube.controllers.runtime.controller import Controller
 from decube.controllers.runtime.indexes import ObjectIndex
-from decube.controllers.runtime.plan import ReconcilePlan, plan_update, warning_event
+from decube.controllers.runtime.plan import (
+    ReconcilePlan,
+    plan_status_update_unless_stale,
+    plan_update,
+    warning_event,
+)
 from decube.controllers.runtime.snapshot import new_partial_object_decoder
 from decube.controllers.runtime.watches import (
     Watch,
@@ -23,21 +29,28 @@ from decube.controllers.runtime.watches import (
     spec_labels_or_owners_changed,
 )
 from decube.controllers.workloads.counts import omit_empty_fields
-from decube.kit.net.ip_families import IPV4, IPV6, first_of_family
+from decube.kit.net.ip_families import IPV4, IPV6, first_of_family, ip_family_of
 from decube.kube.api import LoadBalancerStatus, Node, Service, ServiceStatus
 from decube.kube.kinds import ENDPOINT_SLICES, NODES, SERVICES
 from decube.kube.metadata import ObjectKey, labels_of, name_of, namespace_of
-from decube.kube.networks import SERVICE_NAME, has_built_in_load_balancer, service_creation_order
+from decube.kube.networks import (
+    EXCLUDE_NODE_LABEL,
+    SERVICE_NAME,
+    has_built_in_load_balancer,
+    pool_families_of,
+    service_creation_order,
+    uses_address_pool,
+)
 from decube.kube.taints import TAINT_NOT_READY, TAINT_UNREACHABLE, taints_of
 from decube.model.reserved_addresses import ReservedAddressSet
 from decube.model.selector import Selector
+from decube.model.virtual_addresses import POOL_CONDITION
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from decube.controllers.runtime.snapshot import CachedObject, CacheSnapshot
 
-_EXCLUDE_NODE_LABEL: Final = "node.kubernetes.io/exclude-from-external-load-balancers"
 _PORT_CONFLICT_POLL_S: Final = 10.0
 """A Service that changes its port or type does not wake those that wait for its old port."""
 _RESERVED_POLL_S: Final = 60.0
@@ -96,7 +109,7 @@ class _LoadBalancerPort(NamedTuple):
 def _load_balancer_ports_of_service(service: Service) -> list[_LoadBalancerPort]:
     """Return the ports that a LoadBalancer Service takes on all nodes."""
     spec = service["spec"]
-    if spec.get("loadBalancerClass"):
+    if spec.get("loadBalancerClass") or uses_address_pool(service):
         return []
     return [
         _LoadBalancerPort(port["port"], port.get("protocol", "TCP"), family)
@@ -133,11 +146,20 @@ class NodeIpLoadBalancerController(Controller[Service]):
         Watch(ENDPOINT_SLICES, map_endpoint_slice_to_service),
     )
 
-    def __init__(self, reserved: Callable[[], ReservedAddressSet] = ReservedAddressSet) -> None:
+    def __init__(
+        self,
+        reserved: Callable[[], ReservedAddressSet] = ReservedAddressSet,
+        pool: Sequence[str] = (),
+    ) -> None:
         self._reserved = reserved
+        self._families_of_pool = frozenset(map(ip_family_of, pool))
 
     @override
     def plan(self, service: Service, snapshot: CacheSnapshot) -> ReconcilePlan:
+        if pool_families_of(service, self._families_of_pool):
+            return ReconcilePlan()
+        if (status := _status_without_pool(service)) is not None:
+            return ReconcilePlan(steps=[plan_status_update_unless_stale(service, status)])
         if not has_built_in_load_balancer(service) or service["spec"].get("loadBalancerClass"):
             return ReconcilePlan()
         addresses = _load_balancer_ingress_ips(service, snapshot)
@@ -164,6 +186,16 @@ class NodeIpLoadBalancerController(Controller[Service]):
 
         plan.steps.append(plan_update(service, mutate, "status"))
         return plan
+
+
+def _status_without_pool(service: Service) -> ServiceStatus | None:
+    """Return the status without what the pool has left in it, or None if there is nothing."""
+    conditions = service.get("status", {}).get("conditions") or []
+    others = [condition for condition in conditions if condition["type"] != POOL_CONDITION]
+    if others == conditions:
+        return None
+    kept = {} if has_built_in_load_balancer(service) else service["status"]["loadBalancer"]
+    return {"loadBalancer": kept, "conditions": others} if others else {"loadBalancer": kept}
 
 
 def _port_conflicts(
@@ -215,7 +247,7 @@ _NODES_BY_INGRESS_ADDRESS: Final = ObjectIndex(NODES, _ingress_addresses_of_node
 
 
 def _is_load_balancer_eligible_node(node: Node) -> bool:
-    return _EXCLUDE_NODE_LABEL not in labels_of(node) and not any(
+    return EXCLUDE_NODE_LABEL not in labels_of(node) and not any(
         taint["key"] in (TAINT_NOT_READY, TAINT_UNREACHABLE) for taint in taints_of(node)
     )
 

@@ -85,7 +85,8 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         IngressRouteController(config.ca_certificate, config.web_urls),
         JobController(),
         JobPodFinalizerController(),
-        NodeIpLoadBalancerController(config.reserved),
+        NodeIpLoadBalancerController(config.reserved, config.load_balancer_pool),
+        *_new_pool_controllers(config),
         LocalProvisionerController(),
         LocalStorageClassBootstrapController(),
         LocalVolumeCleanupController(),
@@ -109,6 +110,14 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         VolumeProtectionController(),
         VolumeStatusController(),
     ]
+
+
+def _new_pool_controllers(config: ControllerConfig) -> list[AnyController]:
+    if not config.load_balancer_pool:
+        return []
+    from decube.controllers.load_balancer_pool import LoadBalancerPoolController  # noqa: PLC0415 - optional
+
+    return [LoadBalancerPoolController(config.load_balancer_pool, config.reserved)]
 
 
 def controller_names() -> list[str]:

@@ -38,6 +38,7 @@ from decube.kit.process.interpreter import python_command
 from decube.kit.process.subprocesses import parent_death_signal
 from decube.kit.supervision import run_supervised
 from decube.kit.tasks import cancel_and_wait
+from decube.model.virtual_addresses import VirtualAddressConfig
 from decube.orchestrator.connection_details import ConnectionDetailsPart
 from decube.orchestrator.node_registry.configuration import (
     NodeHeartbeatConfig,
@@ -133,6 +134,7 @@ class Orchestrator:
             self.files.kubeconfig.absolute(),
             node,
             signs_rest=node.settings.security.issue_certificates,
+            virtual_address=settings.virtual_address,
         )
         node.part_problems += [self.part.health.problem_summary, self.part.startup_problem]
         if settings.manifests_dir:
@@ -267,6 +269,9 @@ def _control_plane_options(settings: Settings) -> ControlPlaneOptions:
     return ControlPlaneOptions(
         terminal_pods_max=settings.orchestrator.terminal_pods_max,
         reserved=reserved_addresses_of_server(settings).fields,
+        virtual_addresses=VirtualAddressConfig(
+            settings.orchestrator.virtual_address, settings.orchestrator.load_balancer_pool
+        ),
     )
 
 
@@ -291,6 +296,7 @@ def _warn_if_pods_lack_ipv6(host: str, networks: ClusterNetworks) -> None:
 def _configured_hosts(settings: Settings) -> list[str]:
     """Return the hosts that the settings add to the serving certificate."""
     hosts = [*settings.orchestrator.certificate_names, *settings.node.public_ips]
+    hosts += filter(None, [settings.orchestrator.virtual_address])
     if settings.security.issue_certificates:
         mapped = (settings.node, settings.api.rest, settings.api.grpc)
         addresses = filter(None, (section.advertise_address for section in mapped))

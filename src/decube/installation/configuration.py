@@ -152,7 +152,7 @@ def resolve_settings(
         text = shared_text
     else:
         manifests: RawSettings = {"orchestrator.manifests_dir": str(layout.manifests)}
-        listeners = _default_listeners(installation.host)
+        listeners = _default_listeners(installation.host, given)
         text = _render(required | listeners | _DEFAULTS | manifests | given)
     settings = _load(layout, installation, text)
     expected = _load(layout, installation, _render(_parse(text) | given | required))
@@ -180,9 +180,10 @@ def resolve_settings(
     return ServerSettings(text, settings)
 
 
-def _default_listeners(host: str) -> RawSettings:
+def _default_listeners(host: str, given: RawSettings) -> RawSettings:
     """Listen on all interfaces, also by IPv6 if that is how other machines reach this one."""
-    wildcard = "[::]" if ip_family_of(host) == IPV6 else ALL_INTERFACES
+    hosts = (host, str(given.get("orchestrator.virtual_address", "")))
+    wildcard = "[::]" if IPV6 in map(ip_family_of, hosts) else ALL_INTERFACES
     return {key: f"{wildcard}:{port}" for key, port in _DEFAULT_PORTS.items()}
 
 

@@ -12,10 +12,11 @@ from itertools import chain
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from decube.kit.net.ip_families import IPV4, ip_family_of
-from decube.kube.metadata import CONTROLLER_FIELD_MANAGER, Object, ObjectKey, key_of
+from decube.kube.metadata import CONTROLLER_FIELD_MANAGER, Object, ObjectKey, annotations_of, key_of
 from decube.kube.nodes import KUBELET_PORT, PROXY_HEALTH_PORT
 from decube.kube.pod_tunnel import VXLAN_PORT, WIREGUARD_PORT
 from decube.model.reserved_addresses import ReservedAddress, ReservedAddressSet, reserve_port
+from decube.model.virtual_addresses import POOL_CONDITION
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable
@@ -92,6 +93,11 @@ NETWORKS_PATH: Final = "/decube/v1/networks"
 """Where the API server tells agents the cluster's networks and domain."""
 RESERVED_ADDRESSES_PATH: Final = "/decube/v1/reserved-addresses"
 """Where it tells them the addresses and ports that no Service may take."""
+VIRTUAL_ADDRESSES_PATH: Final = "/decube/v1/virtual-addresses/"
+"""Followed by a node's name: where its agent claims virtual addresses."""
+LOAD_BALANCER_ANNOTATION: Final = "decube.io/load-balancer"
+"""With the value `nodes`, a Service has the nodes' addresses although there is a pool."""
+EXCLUDE_NODE_LABEL: Final = "node.kubernetes.io/exclude-from-external-load-balancers"
 NODE_LOCAL_SERVICES: Final = frozenset({("default", "kubernetes"), ("kube-system", "kube-dns")})
 """The agent listens on their cluster IPs on every node."""
 HEADLESS_LABEL: Final = "service.kubernetes.io/headless"
@@ -147,6 +153,24 @@ def is_exposed_service(spec: ServiceSpec) -> bool:
 def is_served_by_nodes(spec: ServiceSpec) -> bool:
     """Return whether a Service is a load balancer that has its ports at the nodes' addresses."""
     return spec.get("type") == "LoadBalancer" and not spec.get("loadBalancerClass")
+
+
+def uses_address_pool(service: Service) -> bool:
+    """Return whether a load balancer has addresses of its own, in the place of the nodes'."""
+    return is_served_by_nodes(service["spec"]) and any(
+        condition["type"] == POOL_CONDITION
+        for condition in service.get("status", {}).get("conditions") or ()
+    )
+
+
+def pool_families_of(service: Service, families_of_pool: Container[str]) -> list[str]:
+    """Return the IP families in which a Service is to get an address from the pool."""
+    spec = service["spec"]
+    if not (is_served_by_nodes(spec) and has_built_in_load_balancer(service)):
+        return []
+    if annotations_of(service).get(LOAD_BALANCER_ANNOTATION) == "nodes":
+        return []
+    return [family for family in spec.get("ipFamilies") or [IPV4] if family in families_of_pool]
 
 
 def service_creation_order(service: Service) -> tuple[str, ObjectKey]:

@@ -29,7 +29,8 @@ class ConnectionDetails(msgspec.Struct, frozen=True, kw_only=True):
     `kubeconfig` is the file that only the server's owner can read; "" for other machines.
     `signs_rest` says whether that CA has also issued the certificates of the REST APIs. `servers`
     are the running DeCube servers, the local one first. `is_available` is false while this
-    server cannot use its store.
+    server cannot use its store. `virtual_address` is the address of the Kubernetes API that the
+    servers share, or "".
     """
 
     address: str
@@ -38,12 +39,13 @@ class ConnectionDetails(msgspec.Struct, frozen=True, kw_only=True):
     signs_rest: bool
     servers: tuple[ServerInfo, ...]
     is_available: bool
+    virtual_address: str = ""
 
 
 class ConnectionDetailsPart(Part):
     """The server component that tells clients the address and CA of the Kubernetes API."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - one argument per detail
         self,
         servers: PeerApiServerTracker,
         ca_pem: str,
@@ -51,7 +53,9 @@ class ConnectionDetailsPart(Part):
         node: NodeInfoSource,
         *,
         signs_rest: bool,
+        virtual_address: str = "",
     ) -> None:
+        self._virtual_address = virtual_address
         self._node = node
         self._signs_rest = signs_rest
         self._servers = servers
@@ -73,6 +77,7 @@ class ConnectionDetailsPart(Part):
             raise Unavailable("the Kubernetes API is still starting")
         client, (server, _) = address_of(scope), scope["server"] or ("", None)
         is_local = is_owner(scope) or client == server or Address(client, 0).is_loopback
+        virtual, port = self._virtual_address, self._servers.own.port
         return ConnectionDetails(
             address=str(Address(*self._servers.own)),
             certificate_authority=self._ca_pem,
@@ -80,4 +85,5 @@ class ConnectionDetailsPart(Part):
             signs_rest=self._signs_rest,
             servers=self._servers.cached_running_servers(),
             is_available=not self._node.stopped(),
+            virtual_address=virtual and str(Address(virtual, port)),
         )

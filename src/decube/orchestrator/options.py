@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Invalid
+from decube.model.virtual_addresses import VirtualAddressConfig
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -35,6 +36,7 @@ class ControlPlaneOptions:
     """Whether there is the Service `kube-dns`, which agents serve."""
     reserved: ReservedAddressFields | None = None
     """What this server reserves. None lets Services have any address, as in Kubernetes."""
+    virtual_addresses: VirtualAddressConfig = field(default_factory=VirtualAddressConfig)
 
     def is_controller_enabled(self, name: str) -> bool:
         """Return whether `--controllers` enables the named controller, or the scheduler."""

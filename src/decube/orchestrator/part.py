@@ -31,6 +31,7 @@ from decube.kit.ids import RandomIds
 from decube.kube.usage.reports import ResourceUsageCache
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 from decube.model.reserved_addresses import ReservedAddressFields, ReservedAddressSet
+from decube.model.virtual_addresses import pool_addresses
 from decube.orchestrator.api_servers import PeerApiServerTracker
 from decube.orchestrator.bootstrap import bootstrap_cluster, create_system_objects
 from decube.orchestrator.migrations.runner import complete_migrations, try_migrating_objects
@@ -135,7 +136,7 @@ class KubernetesControlPlanePart(Part):
             self._watch_caches, self._listers, identity.secret, self._clock
         )
         self._drain = drain
-        router = self._new_api_router(guard, links, registrar)
+        router = self._new_api_router(store, guard, links, registrar)
         self._revision_times = router.history.revision_times
         self._diagnosis = router.diagnosis
         self._serve_jobs, self.serve_images = router.serve_jobs, router.serve_images
@@ -156,9 +157,13 @@ class KubernetesControlPlanePart(Part):
             self._reserved = ReservedAddressLister(self._watch_caches, self._networks, of_servers)
 
     def _new_api_router(
-        self, guard: AlwaysOnGuard, links: AgentConnectionBroker, registrar: MachineRegistrar | None
+        self,
+        store: Store,
+        guard: AlwaysOnGuard,
+        links: AgentConnectionBroker,
+        registrar: MachineRegistrar | None,
     ) -> Router:
-        return Router(
+        router = Router(
             self._leases,
             self._registry,
             self._watch_caches,
@@ -175,6 +180,9 @@ class KubernetesControlPlanePart(Part):
             registrar=registrar,
             is_store_remote=self._is_store_remote,
         )
+        if self._options.virtual_addresses:
+            router.serve_virtual_addresses(store, self._options.virtual_addresses)
+        return router
 
     def with_well_known_paths(self, api: ASGIApp) -> ASGIApp:
         """Add the public paths of the Kubernetes port: ACME challenges and the Ingress CA."""
@@ -332,6 +340,7 @@ class KubernetesControlPlanePart(Part):
             terminal_pods_max=self._options.terminal_pods_max,
             node_grace_s=self._node_grace_s,
             networks=self._networks,
+            load_balancer_pool=pool_addresses(self._options.virtual_addresses.pool),
             namespace_content=self.namespace_content,
             ingress_identity=IngressIdentity(self._identity.secret),
             web_urls=self._web_urls,

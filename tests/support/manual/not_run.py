@@ -95,6 +95,9 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "etcdctl --endpoints OLD": "its commands are for two different clusters",
         "": "run by tests/integration/tour/test_three_machines_guide.py",
     },
+    "virtual-addresses.md": {
+        "": "it needs three machines; see tests/integration/installation/test_virtual_addresses.py",
+    },
     "upgrade.md": {
         "sudo decube upgrade --release-key": _SIGNED,
         "sudo decube upgrade": _INSTALLED,

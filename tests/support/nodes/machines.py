@@ -41,6 +41,10 @@ def cluster_of_machines(
         with own.entered():
             ending.enter_context(server)
             server.ensure_started()
+        # A server that listens on all interfaces gives its owner a loopback address.
+        file = server.kubeconfig
+        if "//127.0.0.1:" in (text := file.read_text()):
+            file.write_text(text.replace("//127.0.0.1:", f"//{own.address}:"))
         for name, machine in zip(names, machines, strict=True):
             containerd = ending.enter_context(private_containerd(machine))
             containerd.set_network(has_pods=False)

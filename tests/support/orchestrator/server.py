@@ -33,10 +33,14 @@ class Orchestrator(NodeProcess):
     """`decube up --orchestrator`."""
 
     def __init__(self, directory: Path, host: str = "127.0.0.1", **settings: str) -> None:
-        self.kubernetes_address = str(Address(host, free_port()))
+        port = free_port()
+        self.kubernetes_address = str(Address(host, port))
+        has_virtual_address = "DECUBE_ORCHESTRATOR_VIRTUAL_ADDRESS" in settings
         super().__init__(
             directory,
-            DECUBE_ORCHESTRATOR_ADDRESS=self.kubernetes_address,
+            DECUBE_ORCHESTRATOR_ADDRESS=f":{port}"
+            if has_virtual_address
+            else self.kubernetes_address,
             **settings,
         )
         self.command.append("--orchestrator")

@@ -92,6 +92,10 @@ KEY_TESTS = {
     },
     "orchestrator.pod_tunnel": "integration/containers/test_node_network.py::"
     "test_the_setting_selects_the_tunnel",
+    "orchestrator.virtual_address": "integration/containers/test_virtual_addresses.py::"
+    "test_addresses_are_allocated_announced_and_leave_a_paused_agent",
+    "orchestrator.load_balancer_pool": "integration/containers/test_virtual_addresses.py::"
+    "test_addresses_are_allocated_announced_and_leave_a_paused_agent",
     "orchestrator.reserved_addresses": "integration/orchestrator/test_service_addresses.py::"
     "test_nobody_gets_a_reserved_address",
     "orchestrator.ssh_ports": "integration/orchestrator/test_service_addresses.py::"

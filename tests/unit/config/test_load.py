@@ -52,6 +52,7 @@ CHOSEN = {
     "jobs.notifications.use_proxy": "true",
     "jobs.notifications.mail_server": "smtps://mail.example:465",
     "jobs.vault.address": "https://vault.example:8200",
+    "orchestrator.virtual_address": "10.0.0.9",
     "store.backend": "etcd",
     "store.engine": "memory",
     "cluster.own_address": "127.0.0.1:2380",
@@ -70,6 +71,7 @@ CHOSEN = {
 # Lists with rules for their items.
 CHOSEN_LISTS = {
     "orchestrator.reserved_addresses": ("5432, 10.0.0.0/24", ("5432", "10.0.0.0/24")),
+    "orchestrator.load_balancer_pool": ("10.0.0.9, 10.0.1.0/28", ("10.0.0.9", "10.0.1.0/28")),
     "orchestrator.ssh_ports": ("22,2222", ("22", "2222")),
     "orchestrator.certificate_names": ("A.example,*.b", ("a.example", "*.b")),
     "cluster.lost_secret": ("5f0c1d2e,keyring", ("5f0c1d2e", "keyring")),
@@ -89,6 +91,7 @@ CHOSEN_LISTS = {
 }
 # Keys that another key requires.
 REQUIRED_KEYS = {
+    "orchestrator.virtual_address": {"DECUBE_ORCHESTRATOR_ADDRESS": ":6443"},
     "access.required": {"DECUBE_STORE_BACKEND": "etcd", "DECUBE_STORE_ENDPOINTS": "a:1"},
     "security.issue_certificates": {"DECUBE_ORCHESTRATOR_ENABLED": "true"},
     "replication.role": {"DECUBE_REPLICATION_TOKEN": "a token"},

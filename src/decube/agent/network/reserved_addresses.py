@@ -44,6 +44,7 @@ from decube.model.reserved_addresses import (
     canonical_ip_or_empty,
     reserve_port,
 )
+from decube.model.virtual_addresses import VirtualAddressConfig
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -87,6 +88,9 @@ class ReservedAddressTracker:
         self.machine = MachineAddresses(has_synced=saved is not None)
         self._of_cluster = saved or _WITHOUT_SERVER
         self._version = ""
+        self.virtual_addresses = VirtualAddressConfig()
+        """The servers send these settings together with the set."""
+        self.has_virtual_addresses = asyncio.Event()
         self._built_in = ReservedAddressSet()
         self._resolved: dict[str, list[str]] = {}
         self._owners: dict[ListeningSocket, SocketOwner | None] = {}
@@ -200,6 +204,10 @@ class ReservedAddressTracker:
         """Fetch and save the cluster's set if it has changed. Raises `Unavailable`."""
         try:
             response = await api.call("GET", f"{RESERVED_ADDRESSES_PATH}?version={self._version}")
+            virtual = response.get("virtualAddresses", {})
+            self.virtual_addresses = msgspec.convert(virtual, VirtualAddressConfig)
+            if self.virtual_addresses:
+                self.has_virtual_addresses.set()
             if response["version"] == self._version:
                 return
             fields = msgspec.convert(response, ReservedAddressFields)

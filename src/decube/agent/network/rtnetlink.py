@@ -21,6 +21,7 @@ from decube.agent.network.desired import (
     VxlanConfig,
 )
 from decube.kit.net.ip_families import IPV6, ip_family_of, socket_family_of
+from decube.kit.net.local_addresses import VIRTUAL_ADDRESS_LABEL
 from decube.kit.net.netlink import (
     NETLINK_ROUTE,
     NLM_F_CREATE,
@@ -59,7 +60,7 @@ _IFLA_BRPORT_MODE, _IFF_UP = 4, 1
 
 _ADDRESS: Final = struct.Struct("=BBBBi")
 """`ifaddrmsg`: family, prefix length, flags, scope and link."""
-_IFA_ADDRESS, _IFA_LOCAL, _IFA_F_NODAD = 1, 2, 2
+_IFA_ADDRESS, _IFA_LOCAL, _IFA_LABEL, _IFA_CACHEINFO, _IFA_F_NODAD = 1, 2, 3, 6, 2
 
 _ROUTE: Final = struct.Struct("=BBHBBBBI")
 """`rtmsg`: family, prefix length, source length with TOS, table, protocol, scope, type, flags."""
@@ -99,6 +100,23 @@ def read_host_network() -> ObservedNetwork:
                 )
             ),
         )
+
+
+def read_host_addresses() -> list[Address]:
+    """Return the addresses of all links."""
+    with NetlinkClient(NETLINK_ROUTE) as kernel:
+        return list(_read_addresses(kernel, dict(socket.if_nameindex())))
+
+
+def upsert_virtual_address(kernel: NetlinkClient, address: Address, lifetime_s: int) -> None:
+    """Add or renew an address with `valid_lft`, and the marks that `local_addresses` looks for.
+
+    `preferred_lft` is 0, so that IPv6 does not choose it as a source.
+    """
+    payload = _encode_address(address)
+    payload += encode_attribute(_IFA_CACHEINFO, struct.pack("=IIII", 0, lifetime_s, 0, 0))
+    payload += encode_string_attribute(_IFA_LABEL, VIRTUAL_ADDRESS_LABEL)
+    kernel.request(_RTM_NEWADDR, payload, NLM_F_CREATE | NLM_F_REPLACE)
 
 
 def parse_neighbour_event_ifindex(notification: NetlinkMessage) -> int | None:

@@ -20,6 +20,7 @@ from decube.kube.networks import (
     is_exposed_service,
     is_served_by_nodes,
     load_balancer_vips_of,
+    uses_address_pool,
 )
 from decube.kube.protocols import PROTOCOLS
 
@@ -208,9 +209,9 @@ def _load_balancer_frontend_ips(service: Service, node: ProxyNodeConfig) -> tupl
     """Return the IPs on which this node accepts traffic for a `LoadBalancer` Service.
 
     These are the VIPs in `status.loadBalancer.ingress`, plus the node's own IPs if the Service has
-    no `loadBalancerClass`.
+    no `loadBalancerClass` and does not use the pool.
     """
     ips = load_balancer_vips_of(service)
-    if is_served_by_nodes(service["spec"]):
+    if is_served_by_nodes(service["spec"]) and not uses_address_pool(service):
         ips += node.addresses
     return canonical_ips_of_family(ips, node.family)

@@ -12,7 +12,8 @@ from decube.kube import kinds, pods
 from decube.kube.conditions import find_condition
 from decube.kube.label_selectors import format_label_selector
 from decube.kube.metadata import namespace_of
-from decube.kube.networks import has_built_in_load_balancer
+from decube.kube.networks import has_built_in_load_balancer, uses_address_pool
+from decube.model.virtual_addresses import POOL_CONDITION
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -51,6 +52,8 @@ def _diagnose_load_balancer(view: UserScopedLister, service: api.Service) -> Fin
     """
     if not has_built_in_load_balancer(service) or service["spec"].get("loadBalancerClass"):
         return None
+    if uses_address_pool(service):
+        return _diagnose_pool_address(service)
     is_pending = not service.get("status", {}).get("loadBalancer", {}).get("ingress")
     event = view.last_warning_event_message(service, _SYNC_FAILED) if is_pending else ""
     for port in service["spec"].get("ports", ()):
@@ -68,6 +71,15 @@ def _diagnose_load_balancer(view: UserScopedLister, service: api.Service) -> Fin
             "use another port, or an Ingress",
         )
     return None
+
+
+def _diagnose_pool_address(service: api.Service) -> Finding | None:
+    condition = find_condition(service["status"]["conditions"], POOL_CONDITION)
+    if condition["status"] == "True":
+        return None
+    cause, _, step = condition.get("message", "").rpartition(": ")
+    subject = DiagnosedObjectRef.from_object(kinds.SERVICES, service)
+    return Finding(subject, condition.get("reason", ""), f"lacks an address: {cause}", step)
 
 
 def diagnose_service(view: UserScopedLister, service: api.Service) -> Finding | None:

@@ -15,6 +15,7 @@ from decube.model.reserved_addresses import ReservedAddressSet
 if TYPE_CHECKING:
     from decube.apiserver.auth.access_control import ApiServerAccessControl
     from decube.apiserver.http.request import ApiRequest
+    from decube.model.virtual_addresses import VirtualAddressConfig
     from decube.registry.reserved_addresses import ReservedAddressLister
 
 _VERSION_LENGTH: Final = 16
@@ -26,6 +27,8 @@ class ReservedAddressHandler:
     def __init__(
         self, lister: ReservedAddressLister | None, access: ApiServerAccessControl
     ) -> None:
+        self.virtual_addresses: VirtualAddressConfig | None = None
+        """Part of each response, so that agents need no further request to learn of them."""
         self._lister = lister
         self._access = access
         self._reserved = ReservedAddressSet()
@@ -42,4 +45,6 @@ class ReservedAddressHandler:
                 self._reserved, self._version = reserved, digest[:_VERSION_LENGTH]
         is_known = request.query.get("version") == self._version
         fields = {} if is_known else msgspec.to_builtins(self._reserved.fields)
+        if self.virtual_addresses:
+            fields["virtualAddresses"] = msgspec.to_builtins(self.virtual_addresses)
         return json_response({"version": self._version, **fields})

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Final
 from decube.cli.addons.catalogue import ADDON_LABEL, Addon
 from decube.cli.orchestrator.apply import get_or_none
 from decube.kit.errors import Conflict
+from decube.model.virtual_addresses import POOL_CONDITION
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
@@ -51,5 +52,8 @@ def _node_ports(service: "Object") -> set[int]:
     """Return the TCP ports that a Service of the type LoadBalancer takes on every node."""
     spec = service["spec"]
     if spec.get("type") != "LoadBalancer" or spec.get("loadBalancerClass"):
+        return set()
+    conditions = service.get("status", {}).get("conditions") or ()
+    if any(condition["type"] == POOL_CONDITION for condition in conditions):
         return set()
     return {port["port"] for port in spec.get("ports", ()) if port.get("protocol", "TCP") == "TCP"}

@@ -41,6 +41,31 @@ class RestoreOptions:
     ] = None
 
 
+@Parameter(name="*", group="Virtual addresses on a local network")
+@dataclass(frozen=True, kw_only=True)
+class VirtualAddressOptions:
+    """The addresses that move between machines."""
+
+    virtual_address: Annotated[
+        str, Parameter(help="A free IP at which a working server always serves the APIs.")
+    ] = ""
+    load_balancer_pool: Annotated[
+        tuple[str, ...],
+        Parameter(
+            help="Free IPs for LoadBalancer Services, as FIRST-LAST or a CIDR; can be repeated.",
+            negative=(),
+        ),
+    ] = ()
+
+    def as_settings(self) -> dict[str, str]:
+        """Return the settings that these options stand for."""
+        values = {
+            "orchestrator.virtual_address": self.virtual_address,
+            "orchestrator.load_balancer_pool": ",".join(self.load_balancer_pool),
+        }
+        return {key: value for key, value in values.items() if value}
+
+
 @app.default
 def install(
     *,
@@ -56,6 +81,7 @@ def install(
         tuple[str, ...],
         Parameter(name="--set", help="KEY=VALUE for that file; can be repeated.", negative=()),
     ] = (),
+    virtual: VirtualAddressOptions = VirtualAddressOptions(),
     snapshot: RestoreOptions = RestoreOptions(),
     dry_run: DryRun = False,
     output: ObjectOutput = "table",
@@ -73,6 +99,7 @@ def install(
         decube install --dry-run
         decube install --release-key minisign.pub
         decube install --host 10.0.0.1 --set snapshot.location=s3://backups/prod
+        decube install --virtual-address 10.0.0.10 --load-balancer-pool 10.0.0.64/28
         decube install --restore s3://backups/prod --secret-file cluster-secret.key
     """
     from decube.cli.installation.execution import changing_machine, execute_plan, report_wait
@@ -82,7 +109,7 @@ def install(
     from decube.installation.plan import plan_install
     from decube.installation.release_keys import read_key_options
 
-    given = read_options(config, dict(map(split_set_option, assignments)))
+    given = read_options(config, dict(map(split_set_option, assignments)) | virtual.as_settings())
     restore = _prepare_restore(snapshot)
     identity = Identity(
         name=name,

@@ -52,6 +52,7 @@ class Connection(NamedTuple):
     servers: dict[str, str]
     user: str = ""
     owner_file: Path | None = None
+    virtual_address: str = ""
 
 
 def find_client_config(server: ServerSelector, kubeconfig: Path | None = None) -> "ClientConfig":
@@ -172,6 +173,7 @@ def _discover_kubernetes_api(client: "RestClient") -> tuple[Connection, Path | N
         address = entry["kubernetes_address"]
         servers[address if entry["name"] in servers else entry["name"]] = address
     connection = Connection(client, details["address"], details["certificate_authority"], servers)
+    connection = connection._replace(virtual_address=details.get("virtual_address", ""))
     # Through a tunnel or a mapped port, a file at that path belongs to another server.
     file = Path(details["kubeconfig"])
     is_own = file.match(str(_ADMIN_KUBECONFIG)) and has_ca(file, connection.ca)

@@ -55,7 +55,8 @@ def kubeconfig(
 
     With several servers, kubectl continues when one of them fails: it starts a
     relay of this program on 127.0.0.1. Where DeCube is not installed, use the
-    context of one server, or --server with the address of a load balancer.
+    context of one server, or --server with the address of a load balancer. If the
+    servers share a virtual address, kubectl uses that, and needs no relay.
 
     For example:
 
@@ -105,12 +106,17 @@ def _can_fail_over(connection: Connection) -> bool:
     is_reachable = is_local or not any(map(is_loopback_url, addresses))
     has_credentials = connection.owner_file is not None or bool(connection.client.token)
     can_start_relay = hasattr(os, "fork")
-    return len(addresses) > 1 and is_reachable and has_credentials and can_start_relay
+    can_relay = len(addresses) > 1 and is_reachable and can_start_relay
+    return has_credentials and (can_relay or bool(connection.virtual_address))
 
 
 def _failover_kubeconfig(connection: Connection) -> bytes:
     from decube.cli.orchestrator.credential_plugin import with_usable_port
-    from decube.client.kubernetes.failover import RelayConfig, failover_kubeconfig
+    from decube.client.kubernetes.failover import (
+        RelayConfig,
+        failover_kubeconfig,
+        virtual_address_kubeconfig,
+    )
     from decube.client.kubernetes.kubeconfig import read_client_certificate
 
     token, certificate, key = connection.client.token, b"", b""
@@ -125,6 +131,8 @@ def _failover_kubeconfig(connection: Connection) -> bytes:
         key=key.decode(),
     )
     user = connection.user or ADMINISTRATOR
+    if address := connection.virtual_address:
+        return virtual_address_kubeconfig(address, relay, connection.servers, user=user)
     return failover_kubeconfig(
         with_usable_port(relay), connection.servers, user=user, program=_program()
     )

@@ -67,16 +67,28 @@ def failover_kubeconfig(
         "installHint": "Install DeCube there, or use a context of one server: "
         "`kubectl config get-contexts` lists them.",
     }
-    addresses = {"decube": f"127.0.0.1:{relay.port}"}
-    addresses |= {f"decube-{name}": address for name, address in sorted(servers.items())}
-    ca = encode_pem_data(relay.ca.encode())
-    clusters = {
-        name: {"server": f"https://{address}", "certificate-authority-data": ca}
-        for name, address in addresses.items()
-    }
+    clusters = _clusters(f"127.0.0.1:{relay.port}", servers, relay.ca)
     users = {user: relay.user_fields, f"{user}-failover": {"exec": plugin}}
     contexts = {**dict.fromkeys(clusters, user), "decube": f"{user}-failover"}
     return encode_kubeconfig(clusters, users, contexts)
+
+
+def virtual_address_kubeconfig(
+    address: str, access: RelayConfig, servers: Mapping[str, str], *, user: str
+) -> bytes:
+    """Return a kubeconfig for the address that the servers share, which needs no relay."""
+    clusters = _clusters(address, servers, access.ca)
+    return encode_kubeconfig(clusters, {user: access.user_fields}, dict.fromkeys(clusters, user))
+
+
+def _clusters(default: str, servers: Mapping[str, str], ca: str) -> dict[str, dict[str, str]]:
+    addresses = {"decube": default}
+    addresses |= {f"decube-{name}": address for name, address in sorted(servers.items())}
+    ca_data = encode_pem_data(ca.encode())
+    return {
+        name: {"server": f"https://{address}", "certificate-authority-data": ca_data}
+        for name, address in addresses.items()
+    }
 
 
 def find_relay_config(user: Mapping[str, Any]) -> RelayConfig | None:

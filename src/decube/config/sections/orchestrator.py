@@ -10,7 +10,7 @@ from decube.config import parsers
 from decube.config.sections.base import Section, integer_setting, path_setting, string_setting
 from decube.kit.durations import Duration, parse_duration
 from decube.kit.net.addresses import Address
-from decube.model import cluster_networks
+from decube.model import cluster_networks, virtual_addresses
 from decube.model.reserved_addresses import SSH_PORT, read_reserved_address, read_reserved_port
 
 
@@ -36,6 +36,23 @@ class OrchestratorSettings(Section, frozen=True, kw_only=True):
             "More names and addresses in the certificate of the API, such as that of a load "
             "balancer. Those of this machine and `node.advertise_host` are always there.",
             parsers.read_certificate_name,
+        ),
+    ] = ()
+    virtual_address: Annotated[
+        str,
+        string_setting(
+            "A free IP of the servers' local network, at which one working server at a time serves "
+            "the APIs. It is in the certificates, and in new kubeconfigs. Empty: none.",
+            virtual_addresses.read_virtual_address,
+        ),
+    ] = ""
+    load_balancer_pool: Annotated[
+        tuple[str, ...],
+        string_setting(
+            "Free IPs of the nodes' local network, of which each LoadBalancer Service gets its "
+            "own: `192.168.1.240-192.168.1.249`, `192.168.1.240/29` or single ones. Empty: these "
+            "Services share the nodes' addresses.",
+            virtual_addresses.read_pool_range,
         ),
     ] = ()
     node_timeout: Annotated[

@@ -1,4 +1,4 @@
-"""Addresses of this machine."""
+"""Addresses of this machine. Virtual ones, which move between machines, are not among them."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ from typing import Final, NamedTuple
 
 from decube.kit.net.ip_families import socket_family_of
 
+VIRTUAL_ADDRESS_LABEL: Final = "decube-virtual"
+"""Marks a virtual IPv4 address. IPv6 has no labels, so its flags tell."""
 # Reserved for documentation (RFC 5737, RFC 3849). Nothing is sent there.
 _PROBE_TARGETS: Final = ("192.0.2.1", "2001:db8::1")
 _DISCARD_PORT: Final = 9
@@ -24,6 +26,8 @@ _ADDRESSES_MAX: Final = 256
 # See `IFA_F_*` in rtnetlink(7).
 _TEMPORARY_OR_DEPRECATED: Final = 0x01 | 0x20
 _DUPLICATE: Final = 0x08
+_VIRTUAL_PREFIX_AND_FLAGS: Final = ("80", "22")
+"""A /128 that is deprecated, not permanent, and has no duplicate address detection."""
 _HOST_AND_LINK_SCOPES: Final = ("10", "20")
 
 
@@ -51,7 +55,8 @@ def route_source(host: str) -> str:
     family = socket_family_of(host)
     with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
         probe.connect((host, _DISCARD_PORT))
-        return str(probe.getsockname()[0])
+        source = str(probe.getsockname()[0])
+        return "" if source in virtual_addresses() else source
     return ""
 
 
@@ -82,7 +87,14 @@ def interface_addresses() -> list[InterfaceAddress]:
         entry
         for entry in (*_ipv4_addresses(), *_ipv6_addresses())
         if not entry.address.startswith(("127.", "169.254."))
+        and entry.interface != VIRTUAL_ADDRESS_LABEL
     ]
+
+
+def virtual_addresses() -> set[str]:
+    """Return the virtual addresses that this machine holds at the moment."""
+    entries = (*_ipv4_addresses(), *_ipv6_addresses())
+    return {entry.address for entry in entries if entry.interface == VIRTUAL_ADDRESS_LABEL}
 
 
 def own_host_names() -> list[str]:
@@ -112,10 +124,10 @@ def _ipv6_addresses() -> list[InterfaceAddress]:
     return [
         InterfaceAddress(
             socket.inet_ntop(socket.AF_INET6, bytes.fromhex(address)),
-            interface,
+            VIRTUAL_ADDRESS_LABEL if (prefix, flags) == _VIRTUAL_PREFIX_AND_FLAGS else interface,
             is_stable=not int(flags, 16) & _TEMPORARY_OR_DEPRECATED,
         )
-        for address, _, _, scope, flags, interface in rows
+        for address, _, prefix, scope, flags, interface in rows
         if scope not in _HOST_AND_LINK_SCOPES and not int(flags, 16) & _DUPLICATE
     ]
 

@@ -25,6 +25,7 @@ from decube.kube.networks import (
     is_served_by_nodes,
     load_balancer_vips_of,
     service_creation_order,
+    uses_address_pool,
 )
 from decube.model.reserved_addresses import canonical_ip_or_empty
 
@@ -89,14 +90,14 @@ async def _validate_added_ports_of_machines(
     service, old = cast("Service | None", attributes.new), cast("Service | None", attributes.old)
     if service is None or old is None:
         return
-    claims = _ports_of_machines_by_family(service["spec"])
-    if not (added := claims.keys() - _ports_of_machines_by_family(old["spec"])):
+    claims = _ports_of_machines_by_family(service)
+    if not (added := claims.keys() - _ports_of_machines_by_family(old)):
         return
     namespace, order = namespace_of(old), service_creation_order(old)
     for other in await listers.list_objects(SERVICES):
         if namespace_of(other) == namespace or service_creation_order(other) < order:
             continue
-        if shared := added.intersection(_ports_of_machines_by_family(other["spec"])):
+        if shared := added.intersection(_ports_of_machines_by_family(other)):
             _, protocol, port = first = min(shared)
             reason = (
                 f"{claims[first]}: port {port}/{protocol} belongs to the Service "
@@ -105,11 +106,13 @@ async def _validate_added_ports_of_machines(
             raise forbidden(attributes.kind, attributes.name, reason)
 
 
-def _ports_of_machines_by_family(spec: ServiceSpec) -> dict[tuple[str, str, int], str]:
+def _ports_of_machines_by_family(service: Service) -> dict[tuple[str, str, int], str]:
+    spec, has_own_address = service["spec"], uses_address_pool(service)
     return {
         (family, *port): field
         for port, field in _ports_of_machines(spec).items()
         for family in spec.get("ipFamilies") or [IPV4]
+        if not (has_own_address and field.endswith(".port"))
     }
 
 
