@@ -51,6 +51,7 @@ PREFIXES: Final = {
     "envtest": "guarded",
     "executors": "commands",
     "finished-runs": "guarded",
+    "images": "guarded",
     "job-revisions": "guarded",
     "job-secrets": "commands",
     "jobs": "commands",

@@ -31,7 +31,16 @@ _FILES_MAX: Final = 10_000
 _WRITE_ATTEMPTS: Final = 5
 _UNSEARCHED_RESOURCES: Final = ("events", "secrets")
 """Events only report the past, and Secrets are encrypted."""
-_JOB_PREFIXES: Final = dict.fromkeys(("/decube/job", "/decube/run"), "a job or one of its runs")
+_JOB_PREFIXES: Final = dict.fromkeys(
+    (
+        "/decube/jobs/",
+        "/decube/job-revisions/",
+        "/decube/job-scripts/",
+        "/decube/runs/",
+        "/decube/finished-runs/",
+    ),
+    "a job or one of its runs",
+)
 
 
 class ImageLimits(NamedTuple):
