@@ -24,6 +24,7 @@ from tests.support.waiting import wait_until
 
 from decube.kit.crypto.certificates import certificate_info, read_certificates
 from decube.kube.kinds import INGRESSES, SECRETS
+from decube.kube.teams.policy import TEAM_LABEL, annotation_key
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -111,9 +112,9 @@ def test_a_certificate_is_ordered_once_and_renewed_when_the_ca_asks(lab: Lab) ->
     assert "--agree-tos" in lab.cli("https", "enable", "--directory", DIRECTORY).stderr
     for host in hosts:
         lab.pebble.add_host(host, ADDRESS)
-    before = lab.pebble.count(ORDER)
+    before, validated = lab.pebble.count(ORDER), lab.pebble.count("set VALID")
     lab.enable("--email", "ops@shop.example")
-    wait_until(lambda: lab.pebble.count("set VALID") >= 2, "both hosts are validated")
+    wait_until(lambda: lab.pebble.count("set VALID") >= validated + 2, "both hosts are valid")
     server.kill()
     server.ensure_started()
     first = wait_for_certificate(server, "shop")
@@ -219,3 +220,21 @@ def test_the_web_page_is_not_published_without_access_control(lab: Lab) -> None:
     with closing(http.client.HTTPConnection(lab.server.rest_address)) as connection:
         connection.request("GET", "/", headers={"Decube-Published": "true"})
         assert connection.getresponse().status == 403
+
+
+def test_a_team_that_loses_a_host_gets_no_more_certificates_for_it(lab: Lab) -> None:
+    def apply_team(host: str) -> None:
+        annotations = {annotation_key("hosts"): host}
+        metadata = {"name": "team", "labels": {TEAM_LABEL: "true"}, "annotations": annotations}
+        lab.server.objects.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
+
+    def certificate() -> dict[str, str]:
+        status = json.loads(lab.cli("https", "status", "-n", "team", "-o", "json").stdout)
+        return dict(status["certificates"][0])
+
+    apply_team("team.example")
+    lab.server.kubectl("create", "-nteam", "-f-", given=json.dumps(ingress("team", "cluster-ca")))
+    wait_until(lambda: certificate()["expires"], "it has a certificate")
+    apply_team("other.example")
+    wait_until(lambda: "not a host of this namespace" in certificate()["problem"], "it is denied")
+    wait_until(lambda: "team.example" not in lab.routes(), "its host is not redirected")

@@ -24,6 +24,7 @@ from decube.kit.net.addresses import Address
 from decube.kube.api import ConfigMap, Namespace
 from decube.kube.kinds import CONFIG_MAPS, INGRESSES, NAMESPACES, SECRETS, SERVICES
 from decube.kube.metadata import annotations_of, key_of, name_of, namespace_of, uid_of
+from decube.kube.teams.policy import TEAM_LABEL
 from decube.model import https
 from decube.model.https import ROUTES_CONFIG_MAP, CertificateProblem
 
@@ -51,7 +52,9 @@ class IngressRouteController(Controller[Namespace]):
     name = "ingress-route-controller"
     kind = NAMESPACES
     watches = (
-        Watch(NAMESPACES, lambda changed, _: [_KEY] if changed.key == _KEY else []),
+        Watch(
+            NAMESPACES, lambda new, _: [_KEY] if new.key == _KEY or TEAM_LABEL in new.labels else []
+        ),
         Watch(
             INGRESSES,
             lambda *_: [_KEY],
