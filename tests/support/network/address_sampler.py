@@ -38,8 +38,8 @@ class AddressSampler:
         was_running = self._thread.is_alive()
         self._stop.set()
         self._thread.join()
-        assert was_running
-        assert not self._duplicates
+        assert was_running, "the sampler has crashed"
+        assert not self._duplicates, f"on two machines: {self._duplicates[0]}"
 
     def set_machine(self, name: str, network: MachineNetwork | None) -> None:
         """Follow a machine's new network, or none while it is off."""
