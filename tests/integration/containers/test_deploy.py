@@ -218,6 +218,12 @@ def test_a_domain_is_served_without_a_gap(tmp_path: Path) -> None:
             wait_until(lambda: len(shop.objects("pods")) == 3, "the old pods are gone")
         assert pages == {"hello one $(HOME)", "hello two $(HOME)"}
 
+        done = shop.deploy("VERSION=two", "--certificate", "auto")
+        assert done.stdout.endswith(" at https://shop.test\n"), done.stderr
+        wait_until(lambda: "shop.test-tls" in str(shop.objects("secrets")), "it has a certificate")
+        assert shop.deploy("VERSION=two").returncode == 0
+        assert "shop.test-tls" in str(shop.objects("secrets"))
+
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)

@@ -120,10 +120,12 @@ async def print_result(application: "Application", revision: "Revision", output:
     for reference in pending:
         why = f"`decube why {reference} -n {namespace}`"
         print_progress(f"warning: {reference} has no address, as when its port is taken; see {why}")
-    for reference, obj in stored.items():
-        if (obj["metadata"].get("annotations") or {}).get("decube.io/certificate") == "acme":
-            why = f"`decube why {reference} -n {namespace}`"
-            print_progress(f"a certificate needs a DNS record for the nodes; {why} shows its state")
+    annotations = (obj["metadata"].get("annotations") or {} for obj in stored.values())
+    if any(annotation.get("decube.io/certificate") == "acme" for annotation in annotations):
+        print_progress(
+            "a certificate needs a DNS record for the nodes, and once for the cluster `decube "
+            "https enable --agree-tos`; `decube https status` shows its state"
+        )
     if output in ("json", "yaml"):
         result = {"name": name, "namespace": namespace, "revision": revision.number, "urls": urls}
         print_object(result, output)

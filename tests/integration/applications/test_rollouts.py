@@ -1,0 +1,138 @@
+"""`decube deploy` against a real server, with simulated nodes."""
+
+from __future__ import annotations
+
+import json
+import signal
+from typing import TYPE_CHECKING
+
+import pytest
+import yaml
+from tests.support.cli import Cli, InnerCli
+from tests.support.orchestrator.server import Orchestrator
+from tests.support.tools import require
+from tests.support.waiting import wait_until
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+WEB = "services: {web: {image: 'web:1', healthcheck: {test: 'true'}, %s}}"
+MANY_KEYS = """
+services:
+  web:
+    image: web:1
+    hostname: front
+    entrypoint: []
+    command: serve --all
+    environment: {A: "1", "odd name": "$$(A)", EMPTY: ""}
+    user: "1000:1000"
+    group_add: ["20"]
+    cap_add: [CAP_NET_BIND_SERVICE]
+    security_opt: ["no-new-privileges:true"]
+    sysctls: {net.ipv4.tcp_syncookies: 1}
+    read_only: true
+    init: true
+    platform: linux/amd64
+    stop_signal: SIGINT
+    stop_grace_period: 1m30s
+    shm_size: 64m
+    tmpfs: [/tmp]
+    extra_hosts: ["a.example:192.0.2.1", "b.example=[2001:db8::1]"]
+    dns_opt: ["ndots:2", use-vc]
+    expose: ["7000-7002", 53/udp]
+    ports: ["8000-8001:80-81", "5353:53/udp"]
+    volumes: [/cache, "./conf:/conf:ro", {type: tmpfs, target: /run/x, tmpfs: {size: 1m}}]
+    configs: [{source: inline, target: /etc/app.conf, mode: 0440}]
+    secrets: [token]
+    post_start: [{command: [touch, /tmp/up]}]
+    healthcheck: {test: [CMD, "true"], interval: 500ms, retries: 2, start_period: 1m}
+    deploy:
+      replicas: 2
+      resources: {limits: {cpus: "0.5", memory: 1g}, reservations: {memory: 64m}}
+      update_config: {order: stop-first, parallelism: 1}
+      placement: {constraints: [node.labels.disk == ssd]}
+  agent: {image: agent:1, network_mode: host, pid: host, deploy: {mode: global}}
+  seed:
+    image: seed:1
+    restart: on-failure:2
+    volumes: ["d:/a", "d:/b:ro"]
+    deploy: {mode: replicated-job}
+volumes: {d: {labels: {backup: "yes"}}}
+configs: {inline: {content: "a=1"}}
+secrets: {token: {environment: TOKEN}}
+x-decube: {domains: ["web:81=a.example.com"], volumes: {d: {size: 5Gi}}}
+"""
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
+    with Orchestrator(tmp_path_factory.mktemp("server")) as running:
+        running.ensure_started()
+        with running.simulated_nodes(1):
+            yield running
+
+
+@pytest.fixture
+def variables(
+    server: Orchestrator, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> dict[str, str]:
+    monkeypatch.chdir(tmp_path)
+    return {"KUBECONFIG": str(server.kubeconfig), "PATH": str(require("decube-compose").parent)}
+
+
+def test_the_server_accepts_the_translation_of_many_keys(
+    variables: dict[str, str], tmp_path: Path
+) -> None:
+    (tmp_path / "conf/sites").mkdir(parents=True)
+    for name, text in {"compose.yaml": MANY_KEYS, ".env": "TOKEN=t", "conf/sites/a b": ""}.items():
+        (tmp_path / name).write_text(text)
+    done = InnerCli(variables)("deploy", "--dry-run", "--name", "many", "-n", "default")
+    assert done.returncode == 0, done.stderr
+    assert "daemonset/agent created (dry run)" in done.stdout
+
+
+def test_objects_of_others_are_not_taken_over(variables: dict[str, str], tmp_path: Path) -> None:
+    (tmp_path / "compose.yaml").write_text("services: {kubernetes: {image: a}}")
+    cli = InnerCli(variables)
+    assert "does not belong to other" in cli("deploy", "--name", "other", "-n", "default").stderr
+    assert "there is no application" in cli("apps", "status", "other", "-n", "default").stderr
+
+
+def test_one_command_deploys_at_a_time_and_can_be_interrupted(
+    variables: dict[str, str], tmp_path: Path
+) -> None:
+    cli, file = InnerCli(variables), tmp_path / "compose.yaml"
+    file.write_text(WEB % "")
+    assert cli("deploy", "--name", "shop").returncode == 0
+
+    def state() -> str:
+        return str(json.loads(cli("apps", "status", "shop", "-o", "json").stdout)["state"])
+
+    # `expose` also replaces the headless Service.
+    file.write_text(WEB % "expose: [80], deploy: {placement: {constraints: [node.hostname==x]}}")
+    with Cli(variables).start("deploy", "--name", "shop") as waiting:
+        wait_until(lambda: state() == "deploying", "it waits for a node")
+        assert "another command is deploying shop" in cli("deploy", "--name", "shop").stderr
+        waiting.send_signal(signal.SIGINT)
+        waiting.communicate()
+    assert state() == "interrupted"
+    assert cli("apps", "rollback", "shop").stdout.startswith("revision 3 of shop is running")
+    assert state() == "ready"
+
+
+def test_the_role_edit_in_one_namespace_suffices(
+    server: Orchestrator, variables: dict[str, str], tmp_path: Path
+) -> None:
+    server.kubectl("create", "namespace", "team")
+    server.kubectl("create", "rolebinding", "ann", "-n", "team", "--clusterrole=edit", "--user=ann")
+    kubeconfig = yaml.safe_load(server.kubeconfig.read_text())
+    kubeconfig["users"][0]["user"]["as"] = "ann"
+    (tmp_path / "kubeconfig").write_text(json.dumps(kubeconfig))
+    (tmp_path / "compose.yaml").write_text(WEB % "ports: ['80:80'], environment: {A: b}")
+    cli = InnerCli(variables | {"KUBECONFIG": str(tmp_path / "kubeconfig")})
+    done = cli("deploy", "--name", "blog", "-n", "team", "--domain", "blog.test")
+    assert done.stdout.endswith(" at https://blog.test\n"), done.stderr
+    assert "--namespace" in cli("apps", "list").stderr
+    assert cli("apps", "list", "-n", "team", "-o", "name").stdout == "blog\n"
+    assert cli("apps", "remove", "blog", "-n", "team").returncode == 0
