@@ -94,7 +94,8 @@ class Http:
         content = response.read()
         assert b"unknown_route" not in content, f"{method} {path} is not served"
         assert response.status < 500 or b"no agent offers" in content, (method, path, content)
-        return response.status not in (401, 403, 429)
+        # A webhook is open to everybody, but checks its signature.
+        return response.status not in (401, 403, 429) or b"invalid_signature" in content
 
     def get(self, path: str) -> Any:  # noqa: ANN401 - what JSON holds
         """Return a document."""

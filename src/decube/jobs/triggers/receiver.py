@@ -98,6 +98,7 @@ class DeliveryReceiver:
                 raise
         raise Unauthenticated(
             f"the delivery has no valid signature for a trigger {name}",
+            reason="invalid_signature",
             hint=f"`decube jobs triggers describe {name}` shows whether it exists, and its scheme; "
             "check the sender's secret, and that no proxy changes the body",
         )
