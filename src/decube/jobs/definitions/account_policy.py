@@ -2,6 +2,9 @@
 
 Whoever chooses what a job executes can act as its account. So every such change needs the right
 that yields a token directly: `create` on `serviceaccounts/token`. Running the job needs none.
+
+So does a step that alters the job that it names. That job can get its account later, so a workflow
+records the accounts for which its publisher was authorized, and each new run compares them.
 """
 
 from __future__ import annotations
@@ -21,9 +24,10 @@ if TYPE_CHECKING:
     from decube.access.run_tokens import AccountSource, AccountState, RunTokenHooks
     from decube.access.users import User
     from decube.jobs.definitions.service_accounts import Account
-    from decube.jobs.types import JobSpec, Step, StepJob
+    from decube.jobs.types import Job, JobSpec, Step, StepJob
 
 _USE: Final = Permission("create", "serviceaccounts/token", "")
+_ALTERED: Final = "decube.io/altered-accounts"
 
 
 class AccountPolicy:
@@ -48,18 +52,17 @@ class AccountPolicy:
         return self._hooks.accounts
 
     def authorize_change(
-        self, user: User | None, job: str, spec: JobSpec, jobs: Mapping[str, StepJob] | None = None
-    ) -> None:
-        """Check that a user may publish or change a job, or what it executes, such as a secret.
+        self, user: User | None, job: str, spec: JobSpec, jobs: Mapping[str, StepJob]
+    ) -> set[Account]:
+        """Check that a user may publish or change a job. Return the accounts that its steps alter.
 
         `jobs` are those that its steps name. Raises `Denied`, `Conflict` and `Invalid`.
         """
-        accounts = accounts_of(job, spec)
-        if jobs:
-            accounts |= _accounts_of_all(job, jobs_named_by([*filter(_alters, spec.steps)], jobs))
-        for account in sorted(accounts):
+        altered = _altered_accounts(job, spec, jobs)
+        for account in sorted(accounts_of(job, spec) | altered):
             self.source(job)
             self._authorize_use(user, job, account)
+        return altered
 
     def authorize_replacement(self, user: User | None, job: str, stored: JobSpec) -> None:
         """Like `authorize_change`, but an account can be removed while it cannot be used."""
@@ -94,6 +97,31 @@ class AccountPolicy:
                 user=user.name,
                 hint="the roles edit and admin have it; see `decube manual runbooks`",
             ) from error
+
+
+def with_altered_accounts(annotations: Mapping[str, str], altered: set[Account]) -> dict[str, str]:
+    """Return the annotations of a job with the result of `authorize_change`."""
+    others = {key: value for key, value in annotations.items() if key != _ALTERED}
+    return others | {_ALTERED: ",".join(map(str, sorted(altered)))} if altered else others
+
+
+def require_authorized_steps(workflow: Job, jobs: Mapping[str, StepJob]) -> None:
+    """Raise `Denied` if steps alter a job whose account is newer than their workflow."""
+    name, authorized = workflow.metadata.name, workflow.metadata.annotations.get(_ALTERED, "")
+    altered = map(str, _altered_accounts(name, workflow.spec, jobs))
+    if unauthorized := set(altered).difference(authorized.split(",")):
+        raise Denied(
+            f"workflow {name} changes the machines, files or limits of a job that now runs as "
+            f"ServiceAccount {min(unauthorized)}: somebody who may use that account must publish "
+            "the workflow again",
+            hint="see `decube manual runbooks#who-may-publish-it`",
+        )
+
+
+def _altered_accounts(workflow: str, spec: JobSpec, jobs: Mapping[str, StepJob]) -> set[Account]:
+    alters_all = spec.requires or spec.choose_machines or spec.workflow_timeout_seconds
+    steps = [step for step in spec.steps if alters_all or _alters(step)]
+    return _accounts_of_all(workflow, jobs_named_by(steps, jobs))
 
 
 def _accounts_of_all(workflow: str, jobs: Mapping[str, StepJob]) -> set[Account]:

@@ -7,17 +7,15 @@ from contextlib import suppress
 from copy import copy
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
+from decube.jobs.definitions.account_policy import require_authorized_steps
 from decube.jobs.definitions.arguments import RunArguments, arguments_weight, resolve_arguments
 from decube.jobs.definitions.secret_sources.reader import SecretReader
 from decube.jobs.definitions.step_jobs import read_step_jobs, validate_passed_arguments
 from decube.jobs.definitions.validation import may_run
 from decube.jobs.namespaces import beside
-from decube.jobs.types import Job
 from decube.kit.errors import Corrupt, Denied, Invalid, NotFound
 from decube.kit.offload import LARGE, offload
 from decube.kit.tasks import for_each_concurrently
-from decube.model.metadata import ObjectMeta
-from decube.model.names import Name
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
@@ -26,7 +24,7 @@ if TYPE_CHECKING:
     from decube.jobs.definitions.secret_sources.reader import SecretSources
     from decube.jobs.definitions.secrets import SecretService
     from decube.jobs.definitions.service import DefinitionService
-    from decube.jobs.types import SecretName, Step, StepJob
+    from decube.jobs.types import Job, SecretName, Step, StepJob
 
 _T = TypeVar("_T")
 
@@ -124,10 +122,11 @@ class JobCatalog:
 
         Raises `Denied`, and `Invalid` if one of them does not fit its step or the arguments.
         """
-        jobs = await read_step_jobs(job.metadata.name, job.spec, self.get)
-        for name, named in jobs.items():
-            metadata = ObjectMeta(name=Name(beside(job.metadata.name, name)))
-            _authorize(Job(metadata, named.spec), user)
+        read: dict[str, Job] = {job.metadata.name: job}
+        jobs = await read_step_jobs(job.metadata.name, job.spec, _memoized(self.get, read))
+        for reached in read.values():
+            _authorize(reached, user)
+            require_authorized_steps(reached, jobs)
         # Up to 1,000 steps validate each value, with patterns that may not be compiled yet.
         weight = LARGE * any(named.spec.env_vars.args for named in jobs.values())
         values = arguments.plain | arguments.secret

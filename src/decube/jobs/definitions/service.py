@@ -11,7 +11,7 @@ import msgspec
 from decube.access.guard import OpenGuard
 from decube.access.run_tokens import RunTokenHooks
 from decube.jobs.admission import AdmittedObjects, NamespaceAdmission
-from decube.jobs.definitions.account_policy import AccountPolicy
+from decube.jobs.definitions.account_policy import AccountPolicy, with_altered_accounts
 from decube.jobs.definitions.choice_rules import validate_choice_rules, with_publisher
 from decube.jobs.definitions.listing import list_query
 from decube.jobs.definitions.managed import managed_error
@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterable
 
     from decube.access.users import User
+    from decube.jobs.definitions.service_accounts import Account
     from decube.jobs.types import Origin
     from decube.objects.codec import UnreadableRows
     from decube.objects.pagination import Page
@@ -119,8 +120,8 @@ class DefinitionService:
         self, name: str, spec: JobSpec, labels: dict[str, str], *, author: User | None = None
     ) -> Job:
         """Publish a job. Raises `Invalid` and `AlreadyExists`."""
-        job = _with_definition(Job(ObjectMeta(name=Name(name))), spec, labels, author)
-        await self._validate(job, author)
+        job = Job(ObjectMeta(name=Name(name), labels=labels), spec)
+        job = _with_definition(job, job, author, await self._validate(job, author))
         # A job never gets the secrets of a deleted one with the same name.
         leftovers = Delete(KeyRange(self._secrets.key(_NO_NAMESPACE, name)))
         return await self._objects.create(job, companions=Companions(writes=(leftovers,)))
@@ -177,12 +178,13 @@ class DefinitionService:
         `Conflict`, `Invalid` and `Corrupt`.
         """
         expected = parse_resource_version(resource_version) if resource_version else None
-        await self._validate(Job(ObjectMeta(name=Name(name), labels=labels), spec), author)
+        new = Job(ObjectMeta(name=Name(name), labels=labels), spec)
+        altered = await self._validate(new, author)
 
         def change(job: Job) -> Job:
             self._reject_managed(job)
             self.accounts.authorize_replacement(author, name, job.spec)
-            return _with_definition(job, spec, labels, author)
+            return _with_definition(job, new, author, altered)
 
         return await self._objects.update(_NO_NAMESPACE, name, change, expected=expected)
 
@@ -210,13 +212,14 @@ class DefinitionService:
     ) -> Job:
         """Return the job that `update` would store, at its old version, or raise its error."""
         expected = parse_resource_version(resource_version) if resource_version else None
-        await self._validate(Job(ObjectMeta(name=Name(name), labels=labels), spec), author)
+        new = Job(ObjectMeta(name=Name(name), labels=labels), spec)
+        altered = await self._validate(new, author)
         job = await self.get(name)
         if expected is not None and expected != job.metadata.resource_version:
             raise Conflict(f"job {name} is not at resource version {resource_version}")
         self._reject_managed(job)
         self.accounts.authorize_replacement(author, name, job.spec)
-        return _with_definition(job, spec, labels, author)
+        return _with_definition(job, new, author, altered)
 
     async def delete(self, name: str, *, resource_version: str = "") -> bool:
         """Delete a job with its secrets. Return whether it existed.
@@ -252,8 +255,8 @@ class DefinitionService:
             if not (token := page.continue_token):
                 return
 
-    async def _validate(self, job: Job, author: User | None) -> None:
-        """Validate a job, in a worker thread if that is expensive. Raises `Invalid`, `Denied`."""
+    async def _validate(self, job: Job, author: User | None) -> set[Account]:
+        """Validate a job, and return the accounts that it alters. Raises `Invalid`, `Denied`."""
         name, spec = job.metadata.name, job.spec
         await offload(len(job.metadata.labels) + parameters_weight(spec), validate_job, job)
         await offload(steps_weight(spec), validate_steps, spec)
@@ -265,7 +268,7 @@ class DefinitionService:
         validate_choice_rules(name, spec)
         self.authorize_choices(author, name, spec)
         jobs = await read_step_jobs(name, spec, self.get) if spec.steps else {}
-        self.accounts.authorize_change(author, name, spec, jobs)
+        return self.accounts.authorize_change(author, name, spec, jobs)
 
     def _reject_managed(self, job: Job) -> None:
         origin = job.origin
@@ -280,7 +283,9 @@ class DefinitionService:
         return secrets.metadata.resource_version
 
 
-def _with_definition(job: Job, spec: JobSpec, labels: dict[str, str], author: User | None) -> Job:
+def _with_definition(job: Job, new: Job, author: User | None, altered: set[Account]) -> Job:
+    spec, labels = new.spec, new.metadata.labels
     annotations = with_publisher(job.metadata.annotations, spec, author)
+    annotations = with_altered_accounts(annotations, altered)
     metadata = msgspec.structs.replace(job.metadata, labels=labels, annotations=annotations)
     return msgspec.structs.replace(job, metadata=metadata, spec=spec, origin=None)
