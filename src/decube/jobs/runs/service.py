@@ -19,6 +19,7 @@ from decube.jobs.definitions.webhook_urls import parse_webhook_url
 from decube.jobs.namespaces import namespace_of
 from decube.jobs.runs.dispatch.matching import required_features
 from decube.jobs.runs.ids import RunIdGenerator
+from decube.jobs.runs.requesters import requesters_behind
 from decube.jobs.runs.states import awaits_decision, cancel, is_finished, supersede
 from decube.jobs.runs.storage import RunUpdate, idempotency_key
 from decube.jobs.runs.transactions import BATCH_MAX, RunWrite, in_batches, operations_of
@@ -275,7 +276,7 @@ class RunService:
             spec = msgspec.structs.replace(
                 as_workflow(spec, job.spec, await catalog.admit_steps(job, user, arguments)),
                 secret_parameters=tuple(secret),
-                earlier_users=request.earlier_users,
+                earlier_users=(*request.earlier_users, *requesters_behind(user)),
             )
         await self.require_accounts(request.job, job.spec, spec.step_jobs)
         metadata = ObjectMeta(

@@ -67,6 +67,7 @@ class NestedApprovals(msgspec.Struct, frozen=True, omit_defaults=True):
     is_rejected: bool = False
     is_final: bool = False
     valid_until: str = ""
+    approvers: tuple[str, ...] = ()
 
 
 class StepRun(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from decube.access.users import OWNER
 from decube.jobs.definitions.arguments import arguments_weight, resolve_arguments
+from decube.jobs.runs.requesters import requesters_behind
 from decube.jobs.runs.states import is_finished
 from decube.jobs.runs.types import StepStatus
 from decube.jobs.types import EnvVars, Job, JobSpec
@@ -147,7 +148,8 @@ def _approval_of(run: Run, name: str) -> Approval:
 def _authorize(run: Run, approval: Approval, decision: Decision) -> None:
     user, groups = decision.user, ", ".join(approval.groups)
     denial = f"{user.name} may not decide on step {decision.step}"
-    if not approval.allow_requester and user.name in (run.spec.user, *run.spec.earlier_users):
+    is_requester = {user.name, *requesters_behind(user)} & {run.spec.user, *run.spec.earlier_users}
+    if is_requester and not approval.allow_requester:
         hint = f"`decube jobs cancel {run.metadata.name}` withdraws the request"
         raise Denied(
             f"{denial}: it needs a member of {groups} who did not request the run",

@@ -24,6 +24,7 @@ from decube.jobs.runs.service import as_workflow, concurrency_limits
 from decube.jobs.runs.types import Run, RunRequest, RunSpec
 from decube.jobs.types import Job
 from decube.jobs.workflows.conditions import FAILED_STATES
+from decube.jobs.workflows.gates import approvers_in
 from decube.jobs.workflows.inputs import StepInputs
 from decube.kit.errors import Invalid
 from decube.model.metadata import ObjectMeta
@@ -87,11 +88,9 @@ def _approvers_of(
     workflow: RunSpec, step: Step, statuses: Mapping[str, StepStatus]
 ) -> tuple[str, ...]:
     """Return who gave the approvals before a step, and before its workflow."""
-    given = [
-        status for status in statuses.values() if status.decided_by and status.state == "SUCCEEDED"
-    ]
+    given = [status for status in statuses.values() if approvers_in((status,))]
     earlier = ancestors_of(workflow.steps)[step.name] if given else ()
-    own = (status.decided_by for status in given if status.name in earlier)
+    own = approvers_in(status for status in given if status.name in earlier)
     return tuple(dict.fromkeys((*workflow.approvers, *own)))
 
 

@@ -125,6 +125,7 @@ class Gates:
             and not (has_other_failure or self._has_deployed(self._steps)),
             is_final=bool(final),
             valid_until=min(filter(None, (end.valid_until for end in ends)), default=""),
+            approvers=approvers_in(self._statuses.values()),
         )
 
     def _guards(self, gate: str, step: Step) -> bool:
@@ -220,6 +221,17 @@ def gates_of(run: Run) -> Gates:
 def nested_approvals(status: StepStatus) -> NestedApprovals | None:
     """Return the approvals of the workflow that a step has run, if it has any."""
     return status.runs[0].approvals if status.runs else None
+
+
+def approvers_in(statuses: Iterable[StepStatus]) -> tuple[str, ...]:
+    """Return who gave the approvals among some steps, and in the workflows that these ran."""
+    names: list[str] = []
+    for status in statuses:
+        if nested := nested_approvals(status):
+            names += nested.approvers
+        elif status.decided_by and status.state == "SUCCEEDED":
+            names.append(status.decided_by)
+    return tuple(dict.fromkeys(names))
 
 
 def _is_gate(step: Step, spec: RunSpec) -> bool:

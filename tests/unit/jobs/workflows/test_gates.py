@@ -128,6 +128,18 @@ def test_a_nested_approval_guards_the_outer_steps(
     assert finish(outer) == (["approve", "deploy"] if is_approved else ["approve"])
 
 
+def test_a_step_names_the_approvers_of_an_earlier_nested_workflow() -> None:
+    """The audit log named no approver for such a step."""
+    gate, middle = workflow(approval()), workflow(step("approve", job="gate"))
+    jobs = {"gate": gate, "middle": middle}
+    runs = [PlannedRun(gate), PlannedRun(middle, jobs=jobs)]
+    runs.append(PlannedRun(workflow(step("approve", job="middle"), DEPLOY), jobs=jobs))
+    runs[0].decide()
+    runs[1].end_nested("approve", runs[0])
+    runs[2].end_nested("approve", runs[1])
+    assert runs[2].children["deploy"].spec.approvers == ("bob",)
+
+
 @pytest.mark.parametrize("is_approved", [True, False])
 def test_a_nested_release_is_rolled_back_only_if_it_was_approved(*, is_approved: bool) -> None:
     spec = workflow(step("build"), approval("build"), DEPLOY)
