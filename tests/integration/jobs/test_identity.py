@@ -3,6 +3,11 @@
 from __future__ import annotations
 
 import json
+import os
+import shutil
+import tempfile
+from contextlib import closing
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import httpx2
@@ -23,6 +28,7 @@ from tests.support.jobs.runbooks import (
     tools_on_path,
 )
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.tools import require
 from tests.support.waiting import wait_until
 
 from decube.client.routes import JOBS, OIDC_TOKENS, RUNS, SHARED_SECRETS, SIGNED_TOKENS, TOKENS
@@ -30,7 +36,6 @@ from decube.kit.errors import DecubeError, Denied, Invalid, NotFound
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-    from pathlib import Path
 
 CONFIG_MAPS = "/kubernetes/api/v1/namespaces/shop/configmaps"
 
@@ -127,11 +132,14 @@ def test_every_change_of_what_runs_needs_the_right_to_the_account(shop: Shop) ->
     eve.call("PUT", f"{SHARED_SECRETS}/unused", query=SHOP, body={"value": "id"})
     path, plain = f"{JOBS}/guarded", {"command": ["id"]}
     step = {"name": "a", "command": ["id"], "service_account": "deployer"}
-    moved = {"name": "a", "job": "guarded", "requires": {"owner": "eve"}}
+    call = {"name": "a", "job": "guarded"}
+    moved = call | {"requires": {"owner": "eve"}}
     for method, route, body in (
         ("POST", JOBS, {"name": "own", **plain, "service_account": "deployer"}),
         ("POST", JOBS, {"name": "own", "steps": [step]}),
         ("POST", JOBS, {"name": "own", "steps": [moved]}),
+        ("POST", JOBS, {"name": "own", "requires": {"owner": "eve"}, "steps": [call]}),
+        ("POST", JOBS, {"name": "own", "workflow_timeout_seconds": 1, "steps": [call]}),
         ("PUT", path, {**plain, "service_account": "deployer"}),
         ("PUT", path, plain),
         ("PUT", f"{path}/secrets/SCRIPT", {"value": "id"}),
@@ -140,7 +148,7 @@ def test_every_change_of_what_runs_needs_the_right_to_the_account(shop: Shop) ->
     ):
         with pytest.raises(Denied, match="create on serviceaccounts/token for deployer"):
             eve.call(method, route, query=SHOP, body=body)
-    eve.publish("calls", service_account="", steps=[{"name": "a", "job": "guarded"}])
+    eve.publish("calls", service_account="", steps=[call])
 
     # A queued run must not get the secrets of another job with the same name.
     run_id = eve.start("guarded")
@@ -148,6 +156,62 @@ def test_every_change_of_what_runs_needs_the_right_to_the_account(shop: Shop) ->
     eve.publish("guarded", "true", service_account="", env_vars={"secrets": [{"name": "SCRIPT"}]})
     eve.call("PUT", f"{path}/secrets/SCRIPT", query=SHOP, body={"value": "id"})
     assert eve.wait(run_id)["state"] == "FAILED"
+
+
+def test_a_step_cannot_alter_a_job_that_got_its_account_later(shop: Shop) -> None:
+    """The right was checked only when the outer workflow was published."""
+    mia = shop.add("mia", {"jobs": ["create", "update"], "runs": ["create"]})
+    shop.sam.publish("reads", "true")
+    make = {"name": "make", "command": ["sh", "-c", "touch $DECUBE_RESULTS/a"], "results": ["a"]}
+    give = {"name": "give", "needs": ["make"], "job": "inner"}
+    steps = [make, give | {"inputs": [{"step": "make", "file": "a"}]}]
+    mia.publish("inner", service_account="", steps=[make])
+    mia.publish("outer", service_account="", steps=steps)
+    mia.publish("outermost", service_account="", steps=[{"name": "a", "job": "outer"}])
+    mia.call("PUT", f"{JOBS}/inner", query=SHOP, body={"steps": [{"name": "a", "job": "reads"}]})
+    for job in ("outer", "outermost"):
+        with pytest.raises(Denied, match=r"shop/outer .* ServiceAccount shop/deployer"):
+            mia.start(job)
+    shop.sam.call("PUT", f"{JOBS}/outer", query=SHOP, body={"steps": steps})
+    assert shop.sam.wait(mia.start("outermost"))["state"] == "SUCCEEDED"
+
+
+def test_a_run_does_not_help_its_requester_around_an_approval(shop: Shop, tmp_path: Path) -> None:
+    """What a run requested or approved counted only for its account."""
+    rights = {"runs": ["create", "get"], "runs/approve": ["create"]}
+    lee, file = shop.add("lee", rights, "leads"), tmp_path / "go"
+    approval = {"groups": ["leads", "system:serviceaccounts:shop"]}
+    shop.sam.publish("gated", steps=[{"name": "ask", "approval": approval}])
+    shop.sam.publish("proxy", f"{LEAK}; {HOLD}")
+    lee.start("proxy", file)
+    proxy = Member(shop.node.rest_address, leaked_token(file))
+
+    def approve(requester: Member, approver: Member) -> None:
+        run_id = requester.start("gated")
+        wait_until(lambda: shop.sam.run(run_id)["awaiting_approval"], "it awaits the approval")
+        approver.call("POST", f"{RUNS}/{run_id}/steps/ask/approve", body={})
+
+    try:
+        for requester, approver in ((proxy, lee), (lee, proxy)):
+            with pytest.raises(Denied, match="who did not request the run"):
+                approve(requester, approver)
+        approve(shop.rita, proxy)
+    finally:
+        file.touch()
+
+
+@pytest.mark.requires("mounts")
+def test_a_job_in_the_sandbox_of_its_team_has_its_account(shop: Shop) -> None:
+    script = "id -un; kubectl auth whoami -o jsonpath={..username}"
+    shop.sam.publish("confined", script, requires={"is": "confined"})
+    # Unlike the directories of tests, every user can enter this one.
+    with tempfile.TemporaryDirectory(dir="/var/lib") as name:
+        (directory := Path(name)).chmod(0o755)
+        shutil.copy(require("kubectl"), directory)
+        with closing(ExecutorProcess(directory / "executor", shop.node.rest_address)) as executor:
+            options = *shop.executor_options(executor, isolates=True), "--label", "is=confined"
+            executor.start(*options, environment={"PATH": f"{name}:{os.environ['PATH']}"})
+            assert shop.rita.output("confined").splitlines() == ["job-shop", ACCOUNT]
 
 
 def test_proctors_routes_need_that_right_too(shop: Shop) -> None:
@@ -270,3 +334,11 @@ def test_an_oidc_token_is_verified_by_the_published_keys_and_opens_no_api(shop: 
             Member(address, token).call("GET", CONFIG_MAPS)
     with pytest.raises(Invalid, match="only a run gets an OIDC token"):
         shop.ada.call("POST", OIDC_TOKENS, body={"audience": "vault"})
+
+
+def test_logs_and_outputs_mask_an_oidc_token(shop: Shop) -> None:
+    script = 'jwt=$(decube jobs oidc-token vault); echo "A=$jwt ok" | tee "$DECUBE_OUTPUTS"'
+    shop.sam.publish("careless", script, outputs=["A"])
+    run = shop.rita.wait(shop.rita.start("careless"))
+    assert run["outputs"] == {"A": "*** ok"}
+    assert shop.rita.cli("jobs", "logs", run["id"]).stdout == "A=*** ok\n"

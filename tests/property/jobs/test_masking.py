@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import base64
+import itertools
 import random  # noqa: TID251 - with a seed
 
 from hypothesis import given
 from hypothesis import strategies as st
 
-from decube.jobs.executor.supervisor.masking import MASK, SecretMasker
+from decube.jobs.executor.supervisor.masking import MASK, OIDC_TOKEN_START, SecretMasker
 
 # Few letters, so that secrets repeat, overlap and contain each other.
 TEXTS = st.text("abc\n", max_size=60).map(str.encode)
@@ -82,3 +83,11 @@ def test_a_line_is_printed_at_once() -> None:
     assert mask.feed(b"ter2\n") == b"***\n"
     assert mask.feed(b"hunt") == b""
     assert mask.feed(b"ing\n") == b"hunting\n"
+
+
+@given(st.lists(st.integers(0, 200), max_size=8))
+def test_a_run_with_a_token_masks_oidc_tokens_wherever_they_are_cut(cuts: list[int]) -> None:
+    text = b'"%s.de-c_u.be" ok\n%s.a.b' % (OIDC_TOKEN_START, OIDC_TOKEN_START)
+    mask, edges = SecretMasker([b"decube_run_1"]), [0, *sorted(cuts), len(text)]
+    pieces = [mask.feed(text[start:end]) for start, end in itertools.pairwise(edges)]
+    assert b"".join(pieces) + mask.finish() == b'"***" ok\n***'

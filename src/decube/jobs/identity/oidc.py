@@ -107,6 +107,7 @@ def _derive_signing_key(secret: str) -> ECKey:
 
     from decube.kit.crypto.ca import derive_key  # noqa: PLC0415
 
-    key = ECKey.import_key(derive_key(_PURPOSE, secret), {"use": "sig", "alg": ALGORITHM})
-    key.ensure_kid()
-    return key
+    private = derive_key(_PURPOSE, secret)
+    # Executors mask tokens by the start of their header: see `OIDC_TOKEN_START`.
+    key_id = f"decube-runs-{ECKey.import_key(private).thumbprint()}"
+    return ECKey.import_key(private, {"use": "sig", "alg": ALGORITHM, "kid": key_id})

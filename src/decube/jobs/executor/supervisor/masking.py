@@ -9,6 +9,8 @@ secret are held back.
 
 Programs such as `base64` and `xxd -p` wrap their lines. So a secret also matches across a *soft
 break*: a line break and its indentation, after a long run of the characters of these encodings.
+
+A run with a token can get OIDC tokens later. Those are recognized by the start of their header.
 """
 
 from __future__ import annotations
@@ -21,6 +23,12 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
 MASK: Final = b"***"
+OIDC_TOKEN_START: Final = b"eyJ0eXAiOiJKV1QiLCJhbGciOiJFUzI1NiIsImtpZCI6ImRlY3ViZS1ydW5z"
+"""`{"typ":"JWT","alg":"ES256","kid":"decube-runs` in base64."""
+_RUN_TOKEN_START: Final = b"decube_run_"
+"""`RUN_TOKEN_PREFIX`, whose module is too slow to import for a supervisor."""
+_OIDC_TOKEN_REST_MAX: Final = 64 << 10
+_OIDC_TOKEN: Final = re.compile(OIDC_TOKEN_START + rb"[\w.-]{0,%d}" % _OIDC_TOKEN_REST_MAX)
 _NOT_MASKED: Final = -1
 _WRAPPED_BYTES_MIN: Final = 6
 """Shorter secrets would match across unrelated lines."""
@@ -35,7 +43,10 @@ class SecretMasker:
     """Replaces secrets with `***` in one byte stream."""
 
     def __init__(self, secrets: Iterable[bytes]) -> None:
-        self._secrets = tuple({secret for secret in secrets if secret})
+        known = {secret for secret in secrets if secret}
+        if any(secret.startswith(_RUN_TOKEN_START) for secret in known):
+            known.add(OIDC_TOKEN_START)
+        self._secrets = tuple(known)
         self._wrappable = [secret for secret in self._secrets if len(secret) >= _WRAPPED_BYTES_MIN]
         self._held = b""
         self._before_held = b""
@@ -63,6 +74,10 @@ class SecretMasker:
                 for first, last in _secret_ranges(unwrapped.text, secret)
             ]
             end = min(end, unwrapped.offset(_partial_match_start(unwrapped.text, self._wrappable)))
+        for token in _OIDC_TOKEN.finditer(buffer) if OIDC_TOKEN_START in self._secrets else ():
+            spans.append(token.span())
+            if token.end() == len(buffer):
+                end = min(end, token.start())
         return self._mask_spans_until(buffer, sorted(spans), len(buffer) if is_end else end)
 
     def _mask_spans_until(self, buffer: bytes, spans: list[Span], end: int) -> bytes:
