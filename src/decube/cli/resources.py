@@ -126,6 +126,8 @@ class RestResource:
             try:
                 identity = self.find_id(client, argument)
             except NotFound:
+                if len(arguments) > 1:  # A single one changes nothing, and keeps its exit code 3.
+                    self.check_identity(self.parse(argument))
                 missing.append(argument)
             else:
                 ids[identity] = "" if argument.endswith(identity) else argument

@@ -53,6 +53,7 @@ def test_retry_and_cancel_do_nothing_before_a_wrong_word(decube: InnerCli, word:
             "jobs schedule list",
         ),
         ("jobs triggers create a deploy", "jobs triggers remove a", "jobs triggers list"),
+        ("leases create me --ttl 1h", "leases delete {}", "leases list"),
         ("pods create a", "pods delete a", "pods list"),
         ("access tokens create a", "access tokens revoke {}", "access tokens list"),
         ("", "delete configmap/settings", "get configmap settings"),
@@ -77,3 +78,10 @@ def test_a_usage_error_changes_nothing(
     for word in WRONG_WORDS:
         done = decube(*words, word)
         assert (done.returncode, state()) == (2, before), done.stderr
+
+
+def test_snapshots_are_not_deleted_before_a_malformed_word(decube: InnerCli) -> None:
+    """Any printable text can be the name of a snapshot, so few words are malformed."""
+    snapshot = output_of(decube, "snapshots create -o name")
+    assert decube("snapshots", "delete", "--yes", snapshot, "lease/a").returncode == 2
+    assert snapshot in output_of(decube, "snapshots list -o name")

@@ -16,6 +16,7 @@ from decube.cli.terminal.table import Columns
 from decube.client.routes import LEASES
 from decube.kit.durations import Duration
 from decube.kit.errors import Invalid, Unimplemented
+from decube.model.names import validate_name
 
 app = App(
     name="leases",
@@ -235,4 +236,5 @@ LEASE: Final = RestResource(
     row=_lease_table_row,
     key_prefix="/decube/leases/",
     id_pattern="lease-[0-9a-f]{16}",
+    check_identity=validate_name,
 )
