@@ -352,3 +352,15 @@ def test_a_source_shows_its_commit_and_why_a_sync_failed(
         page.get_by_role("link", name="shop/hello").click()
         expect(page.get_by_text(f"shop/ops: hello.yaml of commit {commit[:12]}")).to_be_visible()
         teams.decube("jobs", "sources", "remove", "shop/ops", "--delete-jobs")
+
+
+@pytest.mark.parametrize("view", ["runs", "jobs/shop/purge"])
+def test_the_runs_fit_a_window_of_1280_px(teams: Teams, sign_in: SignIn, view: str) -> None:
+    run_id = teams.start("purge")
+    wait_until(lambda: teams.call("GET", f"runs/{run_id}")["run"]["awaiting_approval"], "it asks")
+    page = sign_in("ada", view)
+    page.set_viewport_size({"width": 1280, "height": 720})
+    rows = page.get_by_role("region", name="Rows")
+    rows.get_by_text(run_id).wait_for()
+    assert rows.evaluate("rows => rows.scrollWidth - rows.clientWidth") == 0
+    teams.call("POST", f"runs/{run_id}/cancel")

@@ -148,6 +148,11 @@ function RunForm({ job }) {
   </form>`;
 }
 
+/** @param {any} run */
+function reasonOf({ reason, exit_code: code }) {
+  return reason || (code ? `exit code ${code}` : "");
+}
+
 /** @param {{job?: string}} props */
 export function RunTable({ job }) {
   const filters = chosenRunFilters();
@@ -162,10 +167,11 @@ export function RunTable({ job }) {
     ...(job ? [] : [{ name: "Job", value: (run) => run.job }]),
     { name: "Run", value: (run) => run.id },
     stateColumn("State", stateOf),
-    { name: "Exit code", value: (run) => run.exit_code ?? "" },
-    { name: "Reason", value: (run) => run.reason },
+    { name: "Exit code", value: (run) => run.exit_code ?? "", isExtra: true },
+    { name: "Reason", value: reasonOf },
     { name: "User", value: (run) => run.user },
-    { name: "Executor", value: (run) => run.executor },
+    // With the name of the job, it does not fit a window of 1280 px.
+    { name: "Executor", value: (run) => run.executor, isExtra: !job },
     {
       name: "Duration",
       value: secondsOf,
