@@ -67,18 +67,18 @@ class InputFile(NamedTuple):
             raise Invalid(f"{self.name} is neither YAML nor JSON: {error}", field="file") from error
 
     def require_whole_values(self, *, is_strict: bool) -> None:
-        """Raise `Invalid` if YAML takes a part of a value for syntax.
+        """Raise `Invalid` if YAML takes a value for syntax, and warn where that may be meant.
 
-        Unless `is_strict`, what is also common in YAML gets only a warning.
+        Unless `is_strict`, a comment in place of a value gets only a warning too.
         """
         from decube.kit.documents.lost_text import find_lost_text
 
-        for lost in find_lost_text(self.text):
+        for lost in find_lost_text(self.text, is_strict=is_strict):
             message = f"{self.name}:{lost.line}: the value {lost.problem} in YAML"
             hint = "write it in single quotes, like '!text'" + (
                 "; a comment begins with '# '" if "#" in lost.problem else ""
             )
-            if is_strict or not lost.may_be_meant:
+            if not lost.may_be_meant:
                 raise Invalid(message, field="file", hint=hint)
             report(f"warning: {message}", hint)
 

@@ -46,27 +46,26 @@ def test_a_file_gives_the_same_values_as_the_command_line(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize(
-    "value",
-    [
-        "!Xk29pq",
-        "!!Xk29pq",
-        "! Xk29pq",
-        "&Xk29pq",
-        "&a Xk29pq",
-        "*Xk29pq",
-        "#Xk29pq",
-        "a #Xk29pq",
-        ">",
-    ],
+    "value", ["!Xk29pq", "!!Xk29pq", "! Xk29pq", "&Xk29pq", "*Xk29pq", "#Xk29pq"]
 )
-def test_a_value_that_yaml_would_shorten_is_rejected(tmp_path: Path, value: str) -> None:
-    """The job silently got an empty or shorter password, or the default."""
+def test_a_value_that_yaml_would_drop_is_rejected(tmp_path: Path, value: str) -> None:
+    """The job silently got an empty password, or the default."""
     (file := tmp_path / "values.yaml").write_text(f"first: 1\ntext: {value}\n")
     with pytest.raises(Invalid, match=r"values\.yaml:2: the value") as raised:
         read_argument_file(file)
     assert "Xk29pq" not in raised.value.message
     file.write_text(f"text: '{value}'\n")
     assert read_argument_file(file) == {"text": value}
+
+
+@pytest.mark.parametrize("value", ["3 #three", "&unused 3", "!unsafe '3'"])
+def test_a_value_with_other_syntax_around_it_gets_only_a_warning(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], value: str
+) -> None:
+    """Such files work with released versions."""
+    (file := tmp_path / "values.yaml").write_text(f"name: a\ndescription: {value}\n")
+    assert read_argument_file(file)["description"] == read_jobs(file)[0].job["description"] == "3"
+    assert capsys.readouterr().err.count("values.yaml:2: the value") == 2
 
 
 def test_texts_that_look_like_other_types_stay_texts(tmp_path: Path) -> None:
