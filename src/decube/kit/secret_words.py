@@ -30,7 +30,7 @@ _NAMED: Final = re.compile(
     rb"""["']?[ \t]{0,16}[:=][ \t]{0,16}(?:"([^"\n]*)"|'([^'\n]*)'|([^\s,;]+))""",
     re.IGNORECASE,
 )
-_ASSIGNMENT: Final = re.compile(rb"""(?:export )?"?[\w.-]+"?(?: ?= ?|: )["']?([^\s"']+)["',]*""")
+_ASSIGNMENT: Final = re.compile(rb"""(?:export )?"?[\w.-]+"?(?: ?= ?|: )["']?([^\s"']++)["',]*""")
 _URL_PASSWORD: Final = re.compile(rb"://[^\s:/@]*:([^\s/@]+)@")
 
 

@@ -10,6 +10,7 @@ import pytest
 
 from decube.jobs.executor.supervisor.masking import SecretMasker
 from decube.kit.secret_encodings import secret_encodings
+from decube.kit.secret_words import assigned_value
 
 
 def random_bytes(seed: int, size: int) -> bytes:
@@ -87,3 +88,9 @@ def test_random_tokens_are_recognized() -> None:
         token = random_bytes(seed, 24)
         for word in (token.hex().encode(), base64.urlsafe_b64encode(token)):
             assert word in secret_encodings([f"use {word.decode()} here"])
+
+
+@pytest.mark.timeout(30)
+def test_a_line_of_commas_is_read_in_one_pass() -> None:
+    """The time was quadratic, and a server reads the secrets of a run on its event loop."""
+    assert not assigned_value(b"a=" + b"," * 500_000 + b" x")
