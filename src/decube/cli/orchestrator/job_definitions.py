@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.cli.orchestrator.connection import has_ca_in_first
 from decube.cli.orchestrator.kubeconfig_variable import choose_kubeconfigs
+from decube.cli.terminal.errors import report
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.routes import KUBERNETES
 from decube.kit.errors import DecubeError, Denied, Invalid, NotFound, Unimplemented
@@ -80,10 +81,12 @@ def bind_jobs(definitions: Definitions, cluster: Cluster | WaitingCluster) -> li
             hint="--address or DECUBE_ADDRESS selects the server for jobs",
         )
     # Any other job without a namespace is global: released files rely on that, also with -n.
-    jobs = (
+    jobs = [
         job.in_namespace(cluster.effective_namespace()) if job.lacks_namespace else job
         for job in definitions.jobs
-    )
+    ]
+    for job in jobs if cluster.namespace else ():
+        _check_namespace(job, cluster.namespace)
     return [BoundJob(job, client) for job in jobs]
 
 
@@ -93,6 +96,17 @@ def error_with_namespace_hint(error: DecubeError, job: BoundJob, namespace: str)
         hint = f"this job is global, also with --namespace: add `namespace: {namespace}` to it"
         error.details = {**error.details, "hint": hint}
     return error
+
+
+def _check_namespace(job: JobFromFile, namespace: str) -> None:
+    """Reject a job of another namespace than `--namespace`, and warn of a global one."""
+    if namespace_of(job.name):
+        job.in_namespace(namespace)
+    else:
+        report(
+            f"warning: {job.location}: job {job.name} is global, also with --namespace",
+            f"for a job of the team, write `namespace: {namespace}` in the file",
+        )
 
 
 def _is_in(kubeconfigs: str, client: RestClient) -> bool:
