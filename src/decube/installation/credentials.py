@@ -19,7 +19,7 @@ from decube.installation.server_list import prepare_joining_server, read_server_
 from decube.installation.services import check_executor_access, read_own_node
 from decube.installation.steps import write_file
 from decube.kit.clock import SystemClock
-from decube.kit.errors import DecubeError, Denied, Unauthenticated, Unavailable
+from decube.kit.errors import DecubeError, Denied, Exhausted, Unauthenticated, Unavailable
 from decube.model.joining import JoinRequest
 
 if TYPE_CHECKING:
@@ -141,5 +141,7 @@ def _is_rejected(request: Callable[[], object]) -> bool:
     try:
         request()
     except DecubeError as error:
-        return isinstance(error, Unauthenticated | Denied)
+        # An executor that retries with its revoked token causes the limit on failures.
+        is_limited = isinstance(error, Exhausted) and error.details.get("reason") == "credentials"
+        return is_limited or isinstance(error, Unauthenticated | Denied)
     return False

@@ -104,6 +104,23 @@ def test_a_machine_outlasts_its_agent_its_name_and_its_address(lab: Lab, release
     assert machine.attempt("grep -l 'services[.]standby' /proc/[0-9]*/cmdline").stdout == ""
 
 
+def test_the_executor_serves_a_team_and_gets_a_token_after_it(lab: Lab, release: Release) -> None:
+    """The server limited the executor's failures, which `install` did not take for a rejection."""
+    source, machine = release.share(lab), lab.add()
+    install(machine, source)
+    machine.run("decube teams apply shop")
+    machine.run("decube jobs create -n shop -f -", "{name: who, command: [id, -un]}")
+    created = machine.run("decube access tokens create --executor m1 --namespace shop -o json")
+    machine.run("cat >/var/lib/decube-executor/token", json.loads(created)["token"])
+    machine.run("systemctl restart decube-executor")
+    assert machine.run("decube jobs run shop/who --wait") == "job-shop\n"
+
+    machine.run("decube delete namespace shop")
+    wait_for(machine, "journalctl --unit decube-executor", "too many failures")
+    assert install(machine, source)["changed"] is True
+    wait_for(machine, "decube executor list", "GLOBAL")
+
+
 def test_checks_and_dry_runs_change_nothing(lab: Lab, release: Release) -> None:
     source, machine = release.share(lab), lab.add()
     command = f"{source}/bin/decube install"

@@ -63,6 +63,7 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
     "executors.md": {
         "apt-get install": "it installs packages",
         "decube executor start --runtime kubernetes": "it needs the reader's Kubernetes cluster",
+        "decube access tokens create --executor m1": "it needs an installed machine",
     },
     "job-choices.md": {
         "": "it needs a team and executors; see tests/integration/jobs/test_choices.py"
