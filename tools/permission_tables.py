@@ -93,6 +93,7 @@ COMMANDS: Final[Mapping[str, tuple[str, ...]]] = {
     "jobs status": ("get runs.decube",),
     "jobs cancel": ("update runs.decube",),
     "jobs retry": ("create runs.decube",),
+    "jobs prune": ("delete runs/log.decube",),
     "jobs steps": ("get runs.decube",),
     "jobs approve": ("get runs.decube", "create runs/approve.decube"),
     "jobs reject": ("get runs.decube", "create runs/reject.decube"),

@@ -19,6 +19,7 @@ from decube.jobs.api.rest.executors import ExecutorLabelRoutes, ExecutorRoutes
 from decube.jobs.api.rest.files import STREAMED_SUFFIX, FileRoutes
 from decube.jobs.api.rest.jobs import JobRoutes, refine_job_schemas
 from decube.jobs.api.rest.logs import LogRoutes
+from decube.jobs.api.rest.pruning import PruningRoutes
 from decube.jobs.api.rest.runs import RunRoutes
 from decube.jobs.api.rest.schedules import ScheduleRoutes
 from decube.jobs.api.rest.secrets import SecretRoutes
@@ -53,6 +54,7 @@ from decube.jobs.metrics.transitions import TransitionMetrics
 from decube.jobs.notifications.failures import delete_expired_failures
 from decube.jobs.notifications.sender import LazyDelivery, NotificationSender
 from decube.jobs.problems import JobProblems
+from decube.jobs.pruning import Pruner
 from decube.jobs.quotas import JobQuotas
 from decube.jobs.runs.dispatch.dispatcher import Dispatcher
 from decube.jobs.runs.dispatch.environment import EnvironmentBuilder
@@ -138,7 +140,9 @@ def _open_secrets(
     cipher, vault = SecretCipher(needs.keyring), VaultClient(needs.settings.jobs.vault)
     shared = SharedSecretService(needs.store, cipher, needs.unreadable, admission)
     sources = SecretSources(shared, needs.kubernetes_secrets, vault, SystemClock())
-    return SecretService(needs.store, cipher, needs.unreadable), sources
+    secrets = SecretService(needs.store, cipher, needs.unreadable)
+    secrets.quotas = admission.quotas
+    return secrets, sources
 
 
 class JobsPart(Part):
@@ -282,6 +286,7 @@ class JobsPart(Part):
             SharedSecretRoutes(services.shared_secrets, services.jobs),
             LogRoutes(services.logs, streams, self.cors, services.authorization.authorize_log),
             FileRoutes(services.artifacts),
+            PruningRoutes(Pruner(self._storage, services.logs), self._clock),
             RunRoutes(services, streams),
             StepRoutes(services),
             ExecutorRoutes(services.dispatcher, streams),

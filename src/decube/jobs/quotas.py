@@ -30,7 +30,10 @@ _PREFIX: Final = f"{ROOT}kubernetes/core/resourcequotas/".encode()
 _CHARGE_S: Final = 60.0
 """A charge that no status has taken over by then has stored nothing."""
 _LOG_BYTES_MIN: Final = 64 << 10
-_HINT: Final = "an administrator can raise it; see `decube manual job-teams#quotas`"
+_HINT: Final = (
+    "`decube jobs prune` frees room, and an administrator can raise it; "
+    "see `decube manual job-teams#quotas`"
+)
 
 
 class QuotaExceeded(Exhausted):

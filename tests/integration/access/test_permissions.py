@@ -192,6 +192,7 @@ SAMPLES = {
     "jobs secrets set": "jobs secrets set a KEY -f {job}",
     "jobs secrets list": "jobs secrets list a",
     "jobs secrets remove": "jobs secrets remove a KEY",
+    "jobs prune": "jobs prune -n a --older-than 1d --yes",
     "jobs shared-secrets set": "jobs shared-secrets set a -f {job}",
     "jobs shared-secrets remove": "jobs shared-secrets remove a",
     "jobs sources add": "jobs sources add a https://localhost/a.git --no-wait",

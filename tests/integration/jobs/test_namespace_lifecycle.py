@@ -11,6 +11,7 @@ from tests.support.jobs.shared_cluster import SharedCluster, shared_cluster
 from tests.support.waiting import wait_until
 
 from decube.kit.errors import NotFound
+from decube.kube.quantities import parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -28,6 +29,10 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SharedCluster]
 def usage_of(cluster: SharedCluster, namespace: str, resource: str) -> str:
     quota = json.loads(cluster.cli("get", "resourcequota", "team", "-n", namespace, "-o", "json"))
     return str(quota["status"]["used"][f"decube.io/{resource}"])
+
+
+def bytes_of(cluster: SharedCluster, namespace: str) -> int:
+    return parse_quantity(usage_of(cluster, namespace, "job-bytes")).value
 
 
 def test_excess_runs_wait_and_workflows_need_no_room_of_their_own(cluster: SharedCluster) -> None:
@@ -68,6 +73,55 @@ def test_stored_bytes_are_limited(cluster: SharedCluster, tmp_path: Path) -> Non
     assert cluster.run(second)["state"] == "PENDING"
     cluster.cli("teams", "apply", "full", "--job-bytes", "1Mi")
     cluster.wait_for(second, "SUCCEEDED")
+
+
+def test_a_team_frees_its_own_bytes(cluster: SharedCluster, tmp_path: Path) -> None:
+    for name in ("tidy", "tidy-2"):
+        cluster.cli("teams", "apply", name, "--job-bytes", "100Ki")
+        cluster.start_executor("--namespace", name)
+    cluster.publish("tidy-2/job", "echo stays")
+    script = "yes tidy | head -c 30000 | tee $DECUBE_RESULTS/file"
+    variables = {"args": [FILE_PARAMETER], "secrets": [{"name": "KEY"}]}
+    cluster.publish("tidy/job", script, env_vars={"args": [FILE_PARAMETER]}, results=["file"])
+    cluster.publish("tidy/waits", "wc -c <$input", env_vars=variables)
+    (tmp_path / "needed").write_text("needed")
+    (tmp_path / "used").write_bytes(bytes(30_000))
+    waiting = cluster.cli("jobs", "run", "tidy/waits", "--upload", f"input={tmp_path}/needed")
+    done = cluster.cli("jobs", "run", "tidy/job", "--upload", f"input={tmp_path}/used")
+    other = cluster.cli("jobs", "run", "tidy-2/job")
+    for run in (done, other):
+        cluster.wait_for(run, "SUCCEEDED")
+    wait_until(lambda: bytes_of(cluster, "tidy") > 90_000, "it is measured")
+
+    set_key = ("jobs", "secrets", "set", "tidy/waits", "KEY")
+    larger = json.dumps({"name": "tidy/job", "command": ["echo", "x" * 20_000]})
+    assert "jobs prune" in cluster.cli(*set_key, typed="x" * 20_000, is_ok=False)
+    assert "jobs prune" in cluster.cli("jobs", "update", "-f", "-", typed=larger, is_ok=False)
+
+    prune = ("jobs", "prune", "-n", "tidy", "--yes", "-o", "json", "--older-than")
+    assert "--older-than" in cluster.cli(*prune, "7", is_ok=False)
+    assert json.loads(cluster.cli(*prune, "7d")) == {"runs": 0, "uploads": 0}
+    assert json.loads(cluster.cli(*prune, "0")) == {"runs": 1, "uploads": 1}
+    assert cluster.run(done)["state"] == "SUCCEEDED"
+    assert "was removed" in cluster.cli("jobs", "logs", done, is_ok=False)
+    assert not stored_files_with(cluster, "tidy\ntidy")
+    assert cluster.cli("jobs", "logs", other) == "stays"
+    wait_until(lambda: bytes_of(cluster, "tidy") < 10_000, "the room is back")
+    cluster.cli(*set_key, typed="x" * 20_000)
+    cluster.wait_for(waiting, "SUCCEEDED")
+
+
+def test_apply_says_that_its_namespace_is_not_for_jobs(
+    cluster: SharedCluster, tmp_path: Path
+) -> None:
+    (file := tmp_path / "job.yaml").write_text("name: plain\ncommand: [ls]\n")
+    errors = cluster.cli("delete", "-n", "shop", "-f", str(file), is_ok=False)
+    assert "job plain is global" in errors
+    assert "write `namespace: shop`" in errors
+    assert cluster.cli("apply", "-n", "shop", "-f", str(file)) == "job/plain created"
+    file.write_text("name: plain\nnamespace: bank\ncommand: [ls]\n")
+    errors = cluster.cli("apply", "-n", "shop", "-f", str(file), is_ok=False)
+    assert "has the namespace bank, but --namespace is shop" in errors
 
 
 def stored_files_with(cluster: SharedCluster, text: str) -> list[Path]:

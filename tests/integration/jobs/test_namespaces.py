@@ -279,3 +279,13 @@ def test_completion_knows_the_names_of_a_namespace(teams: Teams) -> None:
     assert run in complete(teams.bea, "logs", "-n", "bank", "")
     assert complete(teams.ada, "list", "-n", "ba") == ["bank"]
     assert complete(teams.sam, "describe", "bank/") == []
+
+
+def test_only_the_admin_of_a_team_prunes_its_logs(teams: Teams) -> None:
+    query, path = {**SHOP, "older_than_seconds": "86400"}, f"{RUNS}/prune"
+    assert teams.sam.call("POST", path, query=query)["runs"] == 0
+    for member in (teams.bea, teams.add("pia", "edit", "shop")):
+        denial_of(member, "POST", path, query=query)
+    for invalid in (SHOP, query | {"namespace": "*"}, query | {"namespace": ""}):
+        with pytest.raises(Invalid):
+            teams.ada.call("POST", path, query=invalid)

@@ -62,6 +62,7 @@ _DECUBE_ADMIN: Final = (
     _rule(WRITE, DECUBE, "jobsources"),
     _rule((*READ, *WRITE), DECUBE, "jobs/secrets", "sharedsecrets"),
     _rule(("get",), DECUBE, "vaultsecrets"),
+    _rule(("delete",), DECUBE, "runs/log"),
     _rule(("create",), DECUBE, "snapshots/restore"),
 )
 

@@ -17,6 +17,7 @@ _COMMANDS: Final = {
         "download": "files:download",
         "cancel": "runs:cancel",
         "retry": "retry:retry",
+        "prune": "prune:prune",
         "schedule": "schedules",
         "triggers": "triggers",
     },

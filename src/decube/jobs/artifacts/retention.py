@@ -68,7 +68,7 @@ class FileRetention:
                     empty.append(folder)
         if not expired and not empty:
             return
-        needed = await self._read_needed_prefixes()
+        needed = await read_needed_prefixes(self._store)
         await self._location.delete(
             [key for key in expired if needed.isdisjoint((key, key.rpartition("/")[0]))]
         )
@@ -78,20 +78,21 @@ class FileRetention:
                 with suppress(OSError):
                     await asyncio.to_thread(files.path(folder).rmdir)
 
-    async def _read_needed_prefixes(self) -> set[str]:
-        """Return the files and folders that unfinished runs need. Raises `Corrupt`."""
-        needed: set[str] = set()
-        keys, decoder = RUNS.scope(), msgspec.json.Decoder(Run)
-        while True:
-            page = await self._store.range(RangeRequest(range=keys, limit=_PAGE_SIZE))
-            if not page.kvs:
-                return needed
-            for row in page.kvs:
-                try:
-                    needed.update(_needed_prefixes(decoder.decode(row.value)))
-                except (msgspec.DecodeError, UnicodeDecodeError) as error:
-                    raise Corrupt(f"{escape_bytes(row.key)} cannot be read: {error}") from error
-            keys = KeyRange(page.kvs[-1].key + b"\0", keys.end)
+
+async def read_needed_prefixes(store: Store) -> set[str]:
+    """Return the files and folders that unfinished runs need. Raises `Corrupt`."""
+    needed: set[str] = set()
+    keys, decoder = RUNS.scope(), msgspec.json.Decoder(Run)
+    while True:
+        page = await store.range(RangeRequest(range=keys, limit=_PAGE_SIZE))
+        if not page.kvs:
+            return needed
+        for row in page.kvs:
+            try:
+                needed.update(_needed_prefixes(decoder.decode(row.value)))
+            except (msgspec.DecodeError, UnicodeDecodeError) as error:
+                raise Corrupt(f"{escape_bytes(row.key)} cannot be read: {error}") from error
+        keys = KeyRange(page.kvs[-1].key + b"\0", keys.end)
 
 
 def _needed_prefixes(run: Run) -> Iterator[str]:

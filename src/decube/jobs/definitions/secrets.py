@@ -14,7 +14,7 @@ import msgspec
 from decube.jobs.definitions.arguments import VALUE_BYTES_MAX
 from decube.jobs.definitions.pem_line_breaks import EXACT_ANNOTATION, with_last_line_break
 from decube.jobs.definitions.validation import validate_qualified_job_name
-from decube.jobs.namespaces import namespace_of_object
+from decube.jobs.namespaces import namespace_of, namespace_of_object
 from decube.keyring.keys import SecretMissing
 from decube.keyring.row import read_keyring_row
 from decube.kit.clock import Clock, SystemClock
@@ -37,6 +37,7 @@ from decube.objects.objects import Objects
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
+    from decube.jobs.quotas import JobQuotas
     from decube.jobs.types import Job
     from decube.keyring.service import Keyring
     from decube.objects.codec import UnreadableRows
@@ -92,6 +93,7 @@ class SecretService:
         clock: Clock = _CLOCK,
         ids: Ids = _IDS,
     ) -> None:
+        self.quotas: JobQuotas | None = None
         self._store = store
         self._keys = self.cipher = keys
         self.refresh_keys = keys.refresh
@@ -145,6 +147,9 @@ class SecretService:
                 f"secret {secret} of job {name} comes from {source}: set it there", field="name"
             )
         validate_secret_value(value)
+        # A team without room can still replace a value that has leaked.
+        if self.quotas and namespace_of(name) and secret not in await self.names(name):
+            await self.quotas.admit_object(namespace_of(name), len(value.encode()))
         await self._keys.ensure_stored()
         ciphertext = self._keys.encrypt(value.encode(), _JOB_PURPOSE, _secret_id(name, secret))
         metadata = ObjectMeta(name=Name(name), annotations={EXACT_ANNOTATION: "true"})

@@ -181,6 +181,12 @@ class DefinitionService:
         new = Job(ObjectMeta(name=Name(name), labels=labels), spec)
         altered = await self._validate(new, author)
 
+        if self._admission is not None and (namespace := namespace_of(name)):
+            old = (await self.get(name)).spec
+            growth = len(msgspec.json.encode(spec)) - len(msgspec.json.encode(old))
+            if growth > 0:
+                await self._admission.quotas.admit_object(namespace, growth)
+
         def change(job: Job) -> Job:
             self._reject_managed(job)
             self.accounts.authorize_replacement(author, name, job.spec)

@@ -15,6 +15,7 @@ import structlog
 
 from decube.jobs.artifacts.storage import FILES_FOLDER, upload_folders
 from decube.jobs.logs.blocks import LogId
+from decube.jobs.pruning import PRUNED
 from decube.jobs.runs.index import index_prefix, run_id_of_entry
 from decube.jobs.runs.transactions import BATCH_MAX
 from decube.jobs.teams.keys import definition_ranges
@@ -45,6 +46,7 @@ _log = structlog.get_logger("decube.jobs")
 class _RunSize(NamedTuple):
     size_bytes: int
     valid_until_s: float
+    is_pruned: bool = False
 
 
 class StorageMeter:
@@ -103,17 +105,22 @@ class StorageMeter:
     async def _measure_runs(self, namespace: str) -> int:
         entries = read_all(self._runs.store, KeyRange.prefix(index_prefix("namespace", namespace)))
         known, now_s = self._sizes.get(namespace, {}), self._clock.unix_s()
-        sizes, outdated = {}, []
+        sizes, outdated, pruned = {}, [], set()
         async for entry in entries:
             run_id = run_id_of_entry(entry.key)
-            if (size := known.get(run_id)) is not None and now_s < size.valid_until_s:
+            if is_pruned := entry.value == PRUNED:
+                pruned.add(run_id)
+            size = known.get(run_id)
+            if size is not None and now_s < size.valid_until_s and size.is_pruned == is_pruned:
                 sizes[run_id] = size
             else:
                 outdated.append(run_id)
         self._sizes[namespace] = sizes
         async for batch in cooperative_batches(outdated, BATCH_MAX):
             for run_id, row in zip(batch, await self._runs.rows(batch), strict=True):
-                if row is not None:
+                if row is not None and run_id in pruned:
+                    sizes[run_id] = _RunSize(len(row.value), math.inf, is_pruned=True)
+                elif row is not None:
                     sizes[run_id] = await self._measure_run(row, now_s)
         return sum(size.size_bytes for size in sizes.values())
 
