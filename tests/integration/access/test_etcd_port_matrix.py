@@ -59,6 +59,7 @@ PREFIXES: Final = {
     "keyring": "guarded",
     "keyring-handover": "guarded",
     "kubernetes": "objects",
+    "last-run-write": "guarded",
     "leader": "guarded",
     "lease-names": "open",
     "leases": "open",

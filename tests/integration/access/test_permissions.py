@@ -133,7 +133,11 @@ def test_each_route_and_call_allows_what_the_table_says(node: NodeProcess, team:
             is_own_work = needed.permission == WORK and user == "system:executor:build"
             is_allowed = is_own_work or may(user, least_role(needed.permission))
             rejection = 403 if token else 401
-            assert (status == rejection) is not is_allowed, (method, path, user, status)
+            if path.endswith("/{namespace}/triggers/{name}/deliveries"):
+                assert status == 401, "a team's webhook needs a signature, which no token replaces"
+                is_allowed = False
+            else:
+                assert (status == rejection) is not is_allowed, (method, path, user, status)
             # Webhooks need no token, but are audited.
             if needed.permission != PUBLIC or path.endswith("/deliveries"):
                 expected.append((user or "system:anonymous", is_allowed))
