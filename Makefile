@@ -23,7 +23,7 @@ GO_FILES   := $(wildcard tools/peers/*/*.go)
 PEER_FILES := $(filter-out tools/peers/kubestorage/% tools/peers/kubetypes/% tools/peers/copier/% \
   tools/peers/tikv/% tools/peers/controller_runtime/% tools/peers/metrics_server/% \
   tools/peers/kubesim/%,$(GO_FILES))
-TEST_PROGRAMS := promtool kubernetes newer-python peers store-under-test
+TEST_PROGRAMS := promtool sshd kubernetes newer-python peers store-under-test
 QUICK_TESTS := tests/unit tests/property
 TOUR       := tests/integration/tour/test_readme.py::test_the_tour_prints_the_shown_output
 # All others but those of `make check`.
@@ -44,7 +44,7 @@ export UV_COMPILE_BYTECODE := 1
 .PHONY: help dev up build wheel dist release check test test-integration test-bare test-compat test-slow bench fmt proto \
   peers venv clean web-tools runtime-validation store-under-test kine redis programs etcd-3.4 promtool \
   conformance conformance-programs test-programs client-wheel \
-  kubernetes newer-python debian-root debian-kernel firewalls containerd-versions nfs-tools
+  kubernetes newer-python debian-root debian-kernel firewalls containerd-versions nfs-tools sshd
 
 help: ## list these commands
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-18s %s\n", $$1, $$2}'
@@ -199,6 +199,10 @@ endef
 
 redis:
 	$(call unpack_all,redis-server redis-tools liblzf1 libjemalloc2,tools/peers/redis)
+
+# nss_wrapper supplies the user that the installation would create.
+sshd:
+	$(call unpack_all,openssh-server libnss-wrapper,tools/peers/openssh)
 
 # The NFS server and `mount.nfs`, which run only in the emulated machine.
 nfs-tools:

@@ -163,7 +163,11 @@ TOOLS: Final[dict[str, Tool]] = {
     "etcdctl 3.4": _etcd_client("etcdctl", "3.4", "apt-get install etcd-client"),
     "fish": _debian("fish"),
     "git": _debian("git"),
-    "sshd": Tool(_program("sshd", "/usr/sbin/sshd"), "apt-get install openssh-server"),
+    "ssh": _debian("openssh-client", "ssh"),
+    "sshd": Tool(
+        _program(_PEERS / "openssh" / "usr" / "sbin" / "sshd", "/usr/sbin/sshd"),
+        "apt-get install libwrap0, then: make sshd",
+    ),
     "ip": _debian("iproute2", "ip"),
     "iptables": _debian("iptables", "iptables-nft"),
     "libfaketime": Tool(

@@ -144,11 +144,28 @@ def serve_ssh(listener: socket.socket, command: list[str], connections: int) -> 
             subprocess.run(command, stdin=connection, stdout=connection, check=False, timeout=30)
 
 
+def sshd_program(directory: Path) -> list[str]:
+    """Return how to start sshd. One that is only unpacked lacks its user and its paths."""
+    program = require("sshd")
+    if program == Path("/usr/sbin/sshd"):
+        return [str(program)]
+    libraries, users = program.parents[1] / "lib", directory / "passwd"
+    own = f"{getpass.getuser()}:*:{os.getuid()}:{os.getgid()}::{directory}:/bin/sh"
+    users.write_text(f"{own}\nsshd:*:65534:65534::/run/sshd:/bin/false\n")
+    return [
+        *("env", f"LD_PRELOAD={next(libraries.glob('*/libnss_wrapper.so*'))}"),
+        *(f"NSS_WRAPPER_PASSWD={users}", "NSS_WRAPPER_GROUP=/etc/group", str(program)),
+        *(f"-oSshdSessionPath={path}" for path in libraries.glob("openssh/sshd-session")),
+        *(f"-oSshdAuthPath={path}" for path in libraries.glob("openssh/sshd-auth")),
+    ]
+
+
 @pytest.fixture
 def sshd(tmp_path: Path) -> list[str]:
     """Return the command that serves one connection, and create three keys."""
     options = (f"AuthorizedKeysFile={tmp_path}/deploy.pub", "StrictModes=no")
-    command = [str(require("sshd")), "-i", "-q", "-f", os.devnull, "-h", f"{tmp_path}/server"]
+    require("ssh")
+    command = [*sshd_program(tmp_path), "-i", "-q", "-f", os.devnull, "-h", f"{tmp_path}/server"]
     command += [f"-o{option}" for option in options]
     if os.geteuid() == 0:
         Path("/run/sshd").mkdir(exist_ok=True)  # only its service would create it
