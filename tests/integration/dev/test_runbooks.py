@@ -44,6 +44,7 @@ def dev_cluster(*options: str, path: str = os.defpath) -> Iterator[dict[str, str
 
 def turn_on_access_control(variables: dict[str, str]) -> Member:
     done = InnerCli(variables)("access", "init", "--yes", "-o", "json")
+    assert "need a token" not in done.stderr, "the executor has one"
     return Member(variables["DECUBE_ADDRESS"], json.loads(done.stdout)["token"])
 
 

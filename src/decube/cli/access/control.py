@@ -23,6 +23,7 @@ from decube.kit.net.unix_sockets import OWNER_SOCKET
 from decube.kit.text import join_abbreviated
 
 ADMINISTRATORS: Final = "system:masters"
+DEV_TOKEN_NOTE: Final = "the executor of `decube dev`"  # noqa: S105 - no secret
 User = Annotated[str, Parameter(help="The name of the administrator.")]
 _NAMED_MAX: Final = 10
 # Every user may ask these groups about its own permissions, and use signed tokens.
@@ -213,7 +214,11 @@ def _warn_about_existing_access(client: RestClient) -> None:
 
 def _warn_about_connected_executors(client: RestClient) -> None:
     """Warn about connected executors. The server cannot tell which of them will find a token."""
-    names = _executor_names(client)
+    from decube.access.users import EXECUTOR_PREFIX
+
+    existing = read_all_pages(client, TOKENS, {}).items
+    of_dev = {token["user"] for token in existing if token["note"] == DEV_TOKEN_NOTE}
+    names = [name for name in _executor_names(client) if EXECUTOR_PREFIX + name not in of_dev]
     if names:
         report(
             f"these executors need a token to keep their jobs: {_abbreviate_names(names)}",

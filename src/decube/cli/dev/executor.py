@@ -11,6 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from decube.cli.access.control import DEV_TOKEN_NOTE
 from decube.cli.resources import read_all_pages
 from decube.client.rest import RestClient
 from decube.client.routes import TOKENS
@@ -21,7 +22,6 @@ from decube.jobs.executor.options import ExecutorOptions
 from decube.jobs.executor.supervisor.process_tree import ProcessTree
 from decube.model.namespace_grants import grant_labels
 
-_TOKEN_NOTE: Final = "the executor of `decube dev`"  # noqa: S105 - no secret
 _UNPRIVILEGED_USER: Final = "nobody"
 
 
@@ -47,10 +47,10 @@ def run_executor(owner: RestClient, server: str, name: str, directory: Path) -> 
 def _replace_token(owner: RestClient, name: str, *, has_all_namespaces: bool) -> str:
     """Create the executor's token, and revoke those of earlier starts with kept data."""
     for token in read_all_pages(owner, TOKENS, {}).items:
-        if token["note"] == _TOKEN_NOTE:
+        if token["note"] == DEV_TOKEN_NOTE:
             owner.call("DELETE", f"{TOKENS}/{token['id']}")
     labels = grant_labels((), has_all=has_all_namespaces)
-    body = {"kind": "executor", "name": name, "labels": labels, "note": _TOKEN_NOTE}
+    body = {"kind": "executor", "name": name, "labels": labels, "note": DEV_TOKEN_NOTE}
     return str(owner.call("POST", TOKENS, body=body)["token"])
 
 
