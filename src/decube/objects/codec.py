@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from decube.store.types import KeyValue
 
 _ENCODER = msgspec.json.Encoder()
-_NEWER_RELEASE = Namespace("(needs DeCube 0.2: upgrade this server)")
+_NEWER_RELEASE = Namespace("(needs DeCube 0.3: upgrade this server)")
 """Servers of 0.1 quote this in their error, and neither use nor change the object."""
 LOGGED_ROWS_REMEMBERED = 1024
 PART_LENGTH_MAX = 1024

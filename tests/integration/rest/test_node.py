@@ -177,7 +177,15 @@ async def test_the_index_page_has_the_servers_name_and_links(api: RestApi) -> No
     links = re.findall(r'(?:src|href)="([^":#]+)"', page.text)
     names = start_modules() if is_complete() else ()
     files = {f"web/{version()}/{name}" for name in names}
-    assert set(links) == {"docs", "openapi.json", "health", "metrics", "node/info", *files}
+    assert set(links) == {
+        "docs",
+        "openapi.json",
+        "health",
+        "metrics",
+        "node/info",
+        "manual/",
+        *files,
+    }
     for link in links:
         assert (await api.client.get(f"/{link}")).status_code == 200
     nonce = page.text.partition('<style nonce="')[2].partition('"')[0]
