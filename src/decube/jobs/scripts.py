@@ -13,7 +13,7 @@ import msgspec
 
 from decube.jobs.namespaces import namespace_of
 from decube.jobs.types import StoredFile
-from decube.kit.errors import Corrupt, Exhausted
+from decube.kit.errors import Corrupt, Exhausted, Invalid
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -58,9 +58,20 @@ def unpack_scripts(stored: StoredFile, archive: bytes) -> list[Script]:
         raise Corrupt(f"the stored scripts cannot be read: {error}") from error
 
 
-def scripts_for(task: Task, origin: Origin | None) -> StoredFile | None:
-    """Return the archive that a task gets. The runtime `kubernetes` transfers no files."""
-    return origin.scripts if origin and task.requires.get("runtime") != "kubernetes" else None
+def scripts_of(origin: Origin | None) -> StoredFile | None:
+    """Return the archive that the runs of a job get."""
+    return origin.scripts if origin else None
+
+
+def validate_runtime_of_scripts(task: Task) -> None:
+    """Raise `Invalid` if a task with scripts requires the runtime that transfers no files."""
+    if task.requires.get("runtime") == "kubernetes":
+        raise Invalid(
+            "the runtime kubernetes cannot get the scripts, which are all files of the source's "
+            "path that are no definitions: require the runtime container or process, or move the "
+            "job to a source without scripts",
+            field="requires",
+        )
 
 
 def scripts_key(name: str, sha256: str) -> bytes:

@@ -235,3 +235,17 @@ def test_a_hundred_definitions_are_one_transaction(teams: Teams, host: GitHost) 
     versions = [job["resource_version"] for job in published(teams.ada)]
     assert (len(versions), len(set(versions))) == (100, 1)
     teams.ada.jobs("sources", "remove", "ops", "--delete-jobs")
+
+
+def test_an_update_does_not_inherit_the_rights_of_the_owner(teams: Teams, host: GitHost) -> None:
+    dora = teams.add("dora", "admin", "shop", "dba")
+    first = host.commit(
+        files_of("one")
+        | {"jobs/hello.yaml": HELLO + "authorized_groups: [dba]", "jobs/t.yaml": NIGHTLY}
+    )
+    add(dora, host, "-n", "shop")
+    host.git("checkout", "-b", "other")
+    host.commit({"jobs/lib/version": "two"})
+    errors = teams.sam.jobs("sources", "update", "shop/ops", "--ref", "other", code=1)
+    assert "sam may not run job shop/hello" in errors
+    assert published(dora, "shop")[0]["origin"]["commit"] == first

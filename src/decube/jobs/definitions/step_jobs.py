@@ -26,6 +26,7 @@ from decube.jobs.definitions.steps import (
 )
 from decube.jobs.file_names import is_declared
 from decube.jobs.namespaces import beside, short_name
+from decube.jobs.scripts import scripts_of, validate_runtime_of_scripts
 from decube.jobs.types import JobSpec, StepJob
 from decube.kit.errors import Invalid, NotFound
 from decube.kit.offload import estimate_json_cost, offload
@@ -62,6 +63,16 @@ async def read_step_jobs(name: str, spec: JobSpec, get: GetJob) -> dict[str, Ste
         )
     await offload(estimate_json_cost(definition), _validate_definition, definition)
     return jobs
+
+
+def validate_job_with_scripts(spec: JobSpec) -> None:
+    """Raise `Invalid` if a job's own commands require a runtime that cannot get its scripts."""
+    if not spec.steps:
+        validate_runtime_of_scripts(spec)
+    for step in spec.steps:
+        if not step.job and step.approval is None:
+            with errors_of_step(step.name):
+                validate_runtime_of_scripts(task_of_step(step, spec, {}))
 
 
 class _StepJobReader:
@@ -113,7 +124,10 @@ def _validate_uses(
                 requires = task_of_step(step, spec, jobs).requires
                 if (use := (step.job, requires.get("runtime"))) not in validated:
                     validated.add(use)
-                    _validate_uses(replace(jobs[step.job].spec, requires=requires), jobs, validated)
+                    named = replace(jobs[step.job].spec, requires=requires)
+                    _validate_uses(named, jobs, validated)
+                    if scripts_of(jobs[step.job].origin):
+                        validate_job_with_scripts(named)
                 _validate_call(step, spec, jobs)
             _validate_products(step, spec, jobs)
             _validate_runtime_of(step, spec, jobs)

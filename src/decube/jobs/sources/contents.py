@@ -9,6 +9,7 @@ from __future__ import annotations
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from graphlib import CycleError, TopologicalSorter
+from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 import msgspec
@@ -16,6 +17,7 @@ from msgspec import UNSET
 
 from decube.jobs.api.rest.jobs import JobBody
 from decube.jobs.api.rest.schedules import ScheduleCreation
+from decube.jobs.definitions.step_jobs import validate_job_with_scripts
 from decube.jobs.file_names import selects
 from decube.jobs.namespaces import beside, namespace_of, qualify, short_name
 from decube.jobs.scripts import pack_scripts
@@ -28,7 +30,7 @@ from decube.model.job_yaml import resolve_scalars
 from decube.serving.rest.bodies import explain_validation_error
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
     from decube.jobs.scripts import Script
     from decube.jobs.sources.git import Tree
@@ -84,9 +86,15 @@ def errors_of(location: str) -> Iterator[None]:
 def read_contents(source: Source, tree: Tree) -> Contents:
     """Parse the files of a commit. Raises `Invalid` and `Exhausted`."""
     patterns, contents = source.spec.definitions, Contents()
+    pruned_directories = _directories_of(patterns) if source.spec.prune else ()
     for name, kind in tree.skipped.items():
         if _is_definition(name, patterns):
             raise Invalid(f"{name} is {kind}, which is not followed: commit the file itself")
+        if _is_definition(name, pruned_directories):
+            raise Invalid(
+                f"{name} is {kind}, which is not followed, and can hide definitions that would be "
+                "pruned: commit its files, or choose patterns that do not match it"
+            )
         contents.warnings.append(f"{name} is {kind}, which runs do not get")
     files = [file for file in tree.files if _is_definition(file.name, patterns)]
     if sum(len(file.content) for file in files) > _DEFINITION_BYTES_MAX:
@@ -101,10 +109,13 @@ def read_contents(source: Source, tree: Tree) -> Contents:
     contents.jobs = _in_order_of_use(contents.jobs)
     if scripts := [file for file in tree.files if not _is_definition(file.name, patterns)]:
         contents.scripts, contents.archive = pack_scripts(scripts)
+        for name, job in contents.jobs.items():
+            with errors_of(f"{job.file}, job {short_name(name)}"):
+                validate_job_with_scripts(job.spec)
     return contents
 
 
-def _is_definition(name: str, patterns: Sequence[str]) -> bool:
+def _is_definition(name: str, patterns: Iterable[str]) -> bool:
     """Match a file like a shell: `*` crosses no slash, and skips hidden files."""
     parts = name.split("/")
     return any(
@@ -113,6 +124,11 @@ def _is_definition(name: str, patterns: Sequence[str]) -> bool:
         and all(glob[0] == "." for glob, part in zip(globs, parts, strict=True) if part[0] == ".")
         for pattern in patterns
     )
+
+
+def _directories_of(patterns: Sequence[str]) -> set[str]:
+    """Return the patterns of the directories that can contain definitions."""
+    return {str(parent) for each in patterns for parent in PurePosixPath(each).parents[:-1]}
 
 
 class _FileReader:

@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
+from decube.jobs.definitions.step_jobs import read_step_jobs
+from decube.jobs.runs.dispatch.matching import required_features
 from decube.jobs.scripts import Script, unpack_scripts
 from decube.jobs.sources.contents import Contents, read_contents
 from decube.jobs.sources.credentials import select_credential
 from decube.jobs.sources.git import Tree
 from decube.jobs.sources.types import Source, SourceSpec
 from decube.jobs.sources.urls import parse_git_url, validate_ref
+from decube.jobs.types import Job, JobSpec, Origin, Step
 from decube.kit.errors import Invalid
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
 
 JOB = "name: a\ncommand:\n  - echo\n  - 1.10\ndescription: größe\n"
+IN_POD = "requires: {runtime: kubernetes}"
 SOURCE = Source(ObjectMeta(name=Name("shop/ops")), SourceSpec())
 
 
@@ -96,3 +101,46 @@ def test_a_linked_definition_does_not_count_as_removed() -> None:
     tree = Tree([Script("a.yaml", JOB.encode())], {"b.yaml": "a symbolic link"})
     with pytest.raises(Invalid, match=r"b\.yaml is a symbolic link"):
         read_contents(SOURCE, tree)
+
+
+def test_a_linked_directory_of_definitions_is_not_pruned() -> None:
+    """Its jobs were deleted with their secrets."""
+    tree = Tree([Script("a/job.yaml", JOB.encode())], {"b": "a submodule", ".c": "a submodule"})
+    spec = SourceSpec(definitions=("*/job.yaml",))
+    assert read_contents(Source(SOURCE.metadata, spec), tree).jobs.keys() == {"shop/a"}
+    with pytest.raises(Invalid, match=r"^b is a submodule, .* can hide definitions"):
+        read_contents(Source(SOURCE.metadata, replace(spec, prune=True)), tree)
+
+
+@pytest.mark.parametrize(
+    ("job", "location"),
+    [
+        (f"command: [a]\n{IN_POD}", "a.yaml, job a"),
+        (f"steps: [{{name: s, command: [a], {IN_POD}}}]", "a.yaml, job a: step s"),
+        (f"steps: [{{name: s, command: [a]}}]\n{IN_POD}", "a.yaml, job a: step s"),
+    ],
+)
+def test_a_commit_with_scripts_cannot_require_kubernetes(job: str, location: str) -> None:
+    """The job ran without them."""
+    files = {"a.yaml": f"name: a\n{job}".encode()}
+    assert contents_of(files).jobs
+    with pytest.raises(Invalid) as rejected:
+        contents_of(files | {"a.sh": b"true"})
+    assert rejected.value.message.startswith(f"{location}: the runtime kubernetes cannot get")
+
+
+@pytest.mark.parametrize(
+    "named", [JobSpec(command=("a",)), JobSpec(steps=(Step(name="s", command=("a",)),))]
+)
+async def test_a_workflow_cannot_move_a_job_with_scripts_to_kubernetes(named: JobSpec) -> None:
+    origin = Origin(
+        "ops", "0" * 40, "a.yaml", contents_of({"a.yaml": JOB.encode(), "b": b""}).scripts
+    )
+
+    async def get(name: str) -> Job:
+        return Job(ObjectMeta(name=Name(name)), named, origin=origin)
+
+    flow = JobSpec(steps=(Step(name="first", job="a"),), requires={"runtime": "kubernetes"})
+    with pytest.raises(Invalid, match="the runtime kubernetes cannot get"):
+        await read_step_jobs("flow", flow, get)
+    assert required_features(flow, (), (), origin) == ("scripts",)

@@ -14,7 +14,7 @@ from decube.jobs.runs.dispatch.sessions import Executor, ExecutorSessions, sessi
 from decube.jobs.runs.states import assign, block, explain_assignment, fail_pending
 from decube.jobs.runs.storage import ConditionFailed, RunStorage, RunUpdate, SlotTaken
 from decube.jobs.runs.types import Run
-from decube.jobs.scripts import scripts_for
+from decube.jobs.scripts import scripts_of
 from decube.kit.errors import DecubeError, NotFound, Unavailable
 
 if TYPE_CHECKING:
@@ -136,7 +136,7 @@ class RunAssigner:
             is_urgent=bool(run.spec.parent),
             cluster=cluster,
             namespace_uid=run.spec.namespace_uid,
-            scripts=scripts_for(task, run.spec.origin),
+            scripts=scripts_of(run.spec.origin),
         )
 
     async def unacknowledged(self, session: str) -> list[Assignment]:

@@ -16,7 +16,7 @@ from decube.jobs.protocol import (
     SCRIPTS_FEATURE,
     SECRET_FILES_FEATURE,
 )
-from decube.jobs.scripts import scripts_for
+from decube.jobs.scripts import scripts_of
 from decube.model.namespace_grants import EVERYTHING, GRANT_PREFIX, serves, without_grants
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ def required_features(
         features += (IDENTITY_FEATURE,)
     if any(secret.as_file for secret in secrets):
         features += (SECRET_FILES_FEATURE,)
-    if scripts_for(task, origin):
+    if scripts_of(origin):
         features += (SCRIPTS_FEATURE,)
     return (*features, FILES_FEATURE) if task.results or inputs else features
 
