@@ -128,7 +128,7 @@ def _is_definition(name: str, patterns: Iterable[str]) -> bool:
 
 def _directories_of(patterns: Sequence[str]) -> set[str]:
     """Return the patterns of the directories that can contain definitions."""
-    return {str(parent) for each in patterns for parent in PurePosixPath(each).parents[:-1]}
+    return {str(parent) for glob in patterns for parent in PurePosixPath(glob).parents[:-1]}
 
 
 class _FileReader:
