@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.jobs.git_host import GitHost
+from tests.support.jobs.members import Member
 from tests.support.jobs.shared_cluster import SharedCluster, shared_cluster
 from tests.support.waiting import wait_until
 
@@ -195,3 +196,32 @@ def test_a_team_runs_scripts_from_git_until_its_namespace_is_deleted(
         )
     for command in ("list", "sources list"):
         assert cluster.cli("jobs", *command.split(), "-n", "ops", "-o", "name") == ""
+
+
+@pytest.mark.parametrize(
+    ("namespace", "field", "cause"),
+    [
+        ("account", "service_account: default", "runs as ServiceAccount account/default"),
+        ("secret", "env_vars: {secrets: [{name: KEY, shared: db}]}", "env_vars.secrets.KEY"),
+    ],
+)
+def test_new_scripts_need_the_rights_that_their_job_needs(
+    cluster: SharedCluster, tmp_path: Path, namespace: str, field: str, cause: str
+) -> None:
+    cluster.cli("teams", "apply", namespace)
+    rule = {"apiGroups": ["*"], "resources": ["jobs", "jobsources"], "verbs": ["*"]}
+    metadata, group = {"name": "git", "namespace": namespace}, "rbac.authorization.k8s.io"
+    common = {"apiVersion": f"{group}/v1", "metadata": metadata}
+    binding = {
+        "roleRef": {"apiGroup": group, "kind": "Role", "name": "git"},
+        "subjects": [{"apiGroup": group, "kind": "User", "name": "tom"}],
+    }
+    for fields in ({"kind": "Role", "rules": [rule]}, {"kind": "RoleBinding", **binding}):
+        cluster.cli("apply", "-f", "-", typed=json.dumps(common | fields))
+    tom = Member(cluster.node, cluster.cli("access", "tokens", "create", "tom"))
+    with GitHost(tmp_path) as host:
+        first = host.commit({"a.yaml": f"name: a\ncommand: [./a.sh]\n{field}", "a.sh": "true"})
+        cluster.cli("jobs", "sources", "add", f"{namespace}/git", host.url)
+        host.commit({"a.sh": "env"})
+        assert cause in tom.jobs("sources", "update", f"{namespace}/git", code=1)
+        assert first in cluster.cli("jobs", "describe", f"{namespace}/a")
