@@ -9,6 +9,7 @@ import socket
 import ssl
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -92,6 +93,23 @@ async def test_special_addresses_and_redirects_are_not_reached(
         with pytest.raises(Unavailable, match="redirects"):
             await read(host, SourceSpec(url=host.url))
         assert other.requests == []
+
+
+@pytest.mark.parametrize("use_proxy", [True, False])
+async def test_the_proxy_is_used_only_on_request(
+    host: GitHost, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, use_proxy: bool
+) -> None:
+    """`0.0.0.0` leads to this machine, but unlike loopback it does not bypass a proxy."""
+    settings = GitSettings(allowed_networks=("0.0.0.0/32",), use_proxy=use_proxy)
+    spec = SourceSpec(url=host.url.replace("127.0.0.1", "0.0.0.0"))  # noqa: S104
+    with GitHost(tmp_path / "proxy") as proxy:
+        for name in ("HTTP_PROXY", "http_proxy"):
+            monkeypatch.setenv(name, proxy.url)
+        for name in ("NO_PROXY", "no_proxy"):
+            monkeypatch.setenv(name, "none.test")
+        with suppress(NotFound, Unavailable):  # this proxy forwards nothing
+            await read(host, spec, "", settings)
+    assert (bool(proxy.requests), bool(host.requests)) == (use_proxy, not use_proxy)
 
 
 async def test_links_and_submodules_are_not_followed(host: GitHost, tmp_path: Path) -> None:

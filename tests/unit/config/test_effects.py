@@ -19,6 +19,7 @@ SETTINGS = "integration/daemon/test_settings.py"
 SECURED = "integration/access/test_secured_server.py"
 SHARED_STORE = "integration/daemon/test_shared_store.py"
 VAULT = "integration/programs/test_vault_secrets.py"
+GIT_HOSTS = "integration/jobs/test_source_hosts.py"
 OUTAGES = "integration/store_remote/test_outages.py"
 REMOTE_TLS = (
     "integration/store_remote/test_tls.py::"
@@ -201,6 +202,12 @@ KEY_TESTS = {
     "jobs.vault.namespace": "unit/jobs/definitions/test_vault.py::test_a_redirect_is_not_followed",
     "jobs.vault.namespace_paths": "integration/jobs/test_secret_sources.py::"
     "test_a_reference_cannot_leave_the_namespace",
+    "jobs.oidc_issuer": "integration/programs/test_vault_login.py::"
+    "test_vault_admits_only_its_job_with_its_audience",
+    "jobs.git.allowed_networks": f"{GIT_HOSTS}::"
+    "test_special_addresses_and_redirects_are_not_reached",
+    "jobs.git.use_proxy": f"{GIT_HOSTS}::test_the_proxy_is_used_only_on_request",
+    "jobs.git.timeout": f"{GIT_HOSTS}::test_a_missing_git_and_a_silent_host_are_problems",
     "jobs.notifications.use_proxy": "unit/jobs/notifications/test_settings.py::"
     "test_webhooks_use_the_proxy_only_on_request",
     "api.rest.idle_timeout": f"{SETTINGS}::test_an_idle_connection_to_rest_is_closed",
@@ -236,6 +243,7 @@ KEY_TESTS = {
 # Sections with many keys, and their tests: one of them mentions the key.
 SECTION_TESTS = {
     "node.peer_addresses": ("unit/config/test_replication.py", "support/replication/replicas.py"),
+    "jobs.git.fetch_max_bytes": ("integration/jobs/test_sources.py",),
     "replication.": (
         "unit/config/test_replication.py",
         "integration/replication",
