@@ -45,6 +45,13 @@ def test_a_check_that_hangs_or_fails_becomes_a_finding(tmp_path: Path) -> None:
     ]
 
 
+def test_the_advice_on_release_keys_is_not_masked(tmp_path: Path) -> None:
+    """It showed `decube upgrade ******** requires a signature`."""
+    (result,) = machine.check_release_keys(Target(layout=Layout(tmp_path), environment={}))
+    assert "not verified" in result.message
+    assert Redactor([]).redact(result.message) == result.message
+
+
 @pytest.mark.parametrize(
     ("host", "no_proxy", "expected"),
     [

@@ -282,7 +282,8 @@ def check_release_keys(target: Target) -> Iterator[Result]:
     if keys:
         yield Result("ok", f"upgrades are verified with the release keys {describe_keys(keys)}")
     else:
-        how = "`decube upgrade --release-key KEY` requires a signature"
+        # An example with `--release-key KEY` would be masked like a secret.
+        how = "to require a signature, see `decube manual upgrade#signatures`"
         yield Result("ok", f"upgrades are not verified; {how}")
 
 
