@@ -45,6 +45,8 @@ def suggest_command(group: Sequence[str], word: str, commands: Collection[str]) 
     word = word.lower()
     if not group and word in _KUBECTL_COMMANDS:
         return f'use kubectl {word}, after eval "$(decube kubeconfig)"'
+    if list(group) == ["nodes"] and word in ("cordon", "uncordon"):
+        group = ()
     synonyms = [_SYNONYMS[word]] if not group and word in _SYNONYMS else []
     verbs = [verb for verbs in _VERB_SYNONYMS if word in verbs for verb in verbs]
     completions = (command for command in commands if len(word) > 1 and command.startswith(word))

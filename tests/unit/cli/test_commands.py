@@ -44,6 +44,8 @@ def test_options_alone_are_rejected(typed: list[str]) -> None:
         ("jobs rm backup", "did you mean `decube jobs delete`?"),
         ("-n web nodes ls", "did you mean `decube nodes list`?"),
         ("top node", "did you mean `decube top nodes`?"),
+        ("uncordon m1", "did you mean `decube drain --undo NODE`?"),
+        ("nodes uncordon m1", "did you mean `decube drain --undo NODE`?"),
         ("edit web", 'use kubectl edit, after eval "$(decube kubeconfig)"'),
         ("jobs xyz", "`decube jobs --help` lists the commands"),
     ],
