@@ -1,14 +1,14 @@
 #!/bin/sh
-# Downloads a release of DeCube, verifies it, and runs its `decube install` or `decube join`.
+# Downloads a release of DeCube, verifies it, and runs its `decube install`, `join` or `upgrade`.
 #
 # Only the last line does anything, so a truncated copy of this script changes nothing.
 
 usage() {
   cat <<'END'
-Usage: sh install.sh RELEASE_URL [--key KEY] [install|join ARGUMENTS...]
+Usage: sh install.sh RELEASE_URL [--key KEY] [install|join|upgrade ARGUMENTS...]
 
-Downloads the release for this machine, verifies it, and runs `decube install`
-or `decube join` with the arguments. It needs root, and curl or wget.
+Downloads the release for this machine, verifies it, and runs its `decube
+install`, `join` or `upgrade` with the arguments. It needs root, and curl or wget.
 
   RELEASE_URL  The URL or the directory that has SHA256SUMS and the archives.
   --key KEY    A public key of minisign, or its file; can be repeated. The
@@ -19,6 +19,7 @@ For example:
   sudo sh install.sh RELEASE_URL --key minisign.pub
   sudo sh install.sh RELEASE_URL --key minisign.pub install --host 10.0.0.1
   sudo sh install.sh RELEASE_URL --key minisign.pub join 10.0.0.1 --token TOKEN
+  sudo sh install.sh RELEASE_URL --key minisign.pub upgrade --dry-run
 END
 }
 
@@ -32,7 +33,7 @@ fail() {
   exit "${3:-1}"
 }
 
-fail_usage() { fail "$1" "usage: sh install.sh RELEASE_URL [--key KEY] [install|join ARGUMENTS...]" 2; }
+fail_usage() { fail "$1" "usage: sh install.sh RELEASE_URL [--key KEY] [install|join|upgrade ARGUMENTS...]" 2; }
 
 # Adds the keys of a file or a text to $keys. Messages never quote the text, which may be a secret.
 add_keys() {
@@ -179,7 +180,6 @@ get_release() {
   mkdir "$work/release"
   tar -x -z -o -f "$work/$archive" -C "$work/release" ||
     fail "cannot unpack $archive" "check the free space; $space_hint"
-  rm "$work/$archive"
   decube=$(find "$work/release" -maxdepth 3 -path '*/bin/decube')
   [ -f "$decube" ] || fail "$archive contains no release of DeCube" "$address_hint"
   [ -x "$decube" ] || fail "programs cannot run in ${work%/*}" "$space_hint"
@@ -197,10 +197,10 @@ main() {
         shift
         ;;
       --key=*) add_keys "${1#*=}" ;;
-      install | join) break ;;
-      -*) fail_usage "${1%%=*} is not an option of this script; those of decube follow install or join" ;;
+      install | join | upgrade) break ;;
+      -*) fail_usage "${1%%=*} is not an option of this script; those of decube follow install, join or upgrade" ;;
       *)
-        [ -z "$url" ] || fail_usage "the command must be install or join"
+        [ -z "$url" ] || fail_usage "the command must be install, join or upgrade"
         url=$1
         ;;
     esac
@@ -224,6 +224,13 @@ main() {
   trap 'exit 130' INT
   trap 'exit 143' TERM
   get_release
+  if [ "$1" = upgrade ]; then
+    # With keys, an upgrade accepts no directory: only the archive, with its signed checksum beside it.
+    shift
+    set -- upgrade "$work/$archive" "$@"
+  else
+    rm "$work/$archive"
+  fi
   for key in $keys; do set -- "$@" --release-key "$key"; done
   "$decube" "$@"
 }

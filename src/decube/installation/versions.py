@@ -1,6 +1,7 @@
 """Compares versions, and decides which ones may run in one cluster.
 
-Servers, agents and executors work together if their minor versions differ by at most one.
+A version is tested with all released ones, so it accepts every version from 0.1 up to its own. Of
+later ones it accepts only the next minor version: the others must judge for themselves.
 """
 
 from __future__ import annotations
@@ -8,7 +9,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
-SKEW_POLICY: Final = "the minor versions in a cluster may differ by one"
+SKEW_POLICY: Final = "works with the versions from 0.1 up to the next minor one"
+_OLDEST_SUPPORTED: Final = (0, 1)
 _VERSION: Final = re.compile(r"(\d+)\.(\d+)\.(\d+)(?:\.post(\d+))?")
 
 
@@ -24,9 +26,10 @@ def is_older(version: str, other: str) -> bool:
     return numbers is not None and others is not None and numbers < others
 
 
-def may_be_mixed(version: str, other: str) -> bool:
-    """Return whether two versions work in one cluster. An unknown version is not rejected."""
-    numbers, others = parse_version(version), parse_version(other)
-    if numbers is None or others is None:
+def may_be_mixed(version: str, own: str) -> bool:
+    """Return whether the version `own` accepts another one. An unknown version is not rejected."""
+    numbers, own_numbers = parse_version(version), parse_version(own)
+    if numbers is None or own_numbers is None:
         return True
-    return numbers[0] == others[0] and abs(numbers[1] - others[1]) <= 1
+    major, minor = own_numbers[:2]
+    return _OLDEST_SUPPORTED <= numbers[:2] <= (major, minor + 1)

@@ -123,8 +123,8 @@ def test_the_guides_on_operating_three_machines(
     Guide("addons.md", tmp_path).run("cp shop.yaml", first)
 
     upgrade, newer = Guide("upgrade.md", tmp_path), derive_release(download, lab.media, 1)
-    upgrade.placeholders["decube-0.2.0-x86_64.tar.gz"] = f"/media/{newer.directory.name}"
-    upgrade.run("sudo decube upgrade decube-0.2.0", first)
+    upgrade.placeholders["decube-VERSION-x86_64.tar.gz"] = f"/media/{newer.directory.name}"
+    upgrade.run("sudo decube upgrade decube-VERSION", first)
     assert selected_release(first.machine) == newer.id
     upgrade.run("sudo decube upgrade --rollback", first)
     assert selected_release(first.machine) == download.id

@@ -136,6 +136,16 @@ def test_without_a_key_it_warns_and_installs_from_a_directory(installer: Install
     assert "only the checksum is verified" in done.stderr
 
 
+def test_an_upgrade_gets_the_archive_and_the_keys(installer: Installer) -> None:
+    installer.add("curl", "openssl")
+    download = installer.download
+    done = installer.run(installer.url, "--key", download.signer.key, "upgrade", "--dry-run")
+    assert done.returncode == 0, done.stderr
+    _, command, file, *options = download.last_run() or ()
+    assert (command, Path(file).name) == ("upgrade", download.archive.name)
+    assert options == ["--dry-run", "--release-key", download.signer.key]
+
+
 def test_the_archive_is_that_of_the_machine(installer: Installer) -> None:
     installer.add("curl")
     (uname := installer.programs / "uname").unlink()
@@ -159,7 +169,7 @@ def test_the_archive_is_that_of_the_machine(installer: Installer) -> None:
     [
         ((), 2, "the address of a release is missing"),
         (("ftp://127.0.0.1",), 2, "neither an HTTP or HTTPS URL"),
-        (("URL", "upgrade"), 2, "must be install or join"),
+        (("URL", "remove"), 2, "must be install, join or upgrade"),
         (("URL", "--token=hidden"), 2, "--token is not an option"),
         (("URL", "--key"), 2, "needs a value"),
         (("URL", "--key", ""), 2, "is not a public key"),

@@ -90,6 +90,9 @@ def test_the_script_installs_machines_that_accept_only_signed_upgrades(tmp_path:
         result = upgrade(node, newer)
         assert (result["outcome"], selected_release(node)) == ("succeeded", newer.id), result
         assert upgrade(node, options="--rollback")["outcome"] == "succeeded"
+        guide.placeholders["RELEASE_URL"] = "/media"
+        guide.run("sudo sh install.sh", second)
+        assert selected_release(node) == newer.id
 
         server.run(f"dpkg --install /media/{newer.deb.name}; decube upgrade /opt/decube/package")
         assert selected_release(server) == newer.id

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from typing import TYPE_CHECKING
 
 import pytest
@@ -20,8 +21,9 @@ from tests.support.installation.machines import Lab
 from tests.support.installation.release import build_release
 from tests.support.installation.released import build_released
 from tests.support.installation.signing import write_checksums
-from tests.support.installation.upgrades import selected_release, upgrade
+from tests.support.installation.upgrades import run_upgrade, selected_release, upgrade
 from tests.support.installation.writers import Writers
+from tests.support.tools import ROOT
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -33,6 +35,9 @@ if TYPE_CHECKING:
 pytestmark = [pytest.mark.slow, pytest.mark.requires("root"), pytest.mark.timeout(5400)]
 
 LONG_JOB = "echo begun; until [ -e /opt/end ]; do sleep 1; done; echo ended"
+UPGRADE = "sh /media/install.sh /media upgrade"
+ROLLBACK = "decube upgrade --rollback"
+OLD_SKEW_POLICY = "the minor versions in a cluster may differ by one"
 
 
 def start_workloads(lab: Lab, machines: Sequence[Machine]) -> str:
@@ -58,9 +63,27 @@ def containers(server: Machine) -> dict[str, tuple[str, int]]:
     return {name: (s["containerID"], s["restartCount"]) for name, s in statuses.items()}
 
 
+def submit_run_of_team(server: Machine) -> str:
+    """Publish a job in a namespace, and return a run of it."""
+    namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}
+    server.run("decube apply -f -", json.dumps(namespace))
+    job = {"name": "restock", "command": ["true"]}
+    server.run("decube jobs create -n shop -f -", json.dumps(job))
+    return server.run("decube jobs run -n shop restock -o name").strip()
+
+
+def check_job_of_team_is_hidden(old_server: Machine, run: str) -> None:
+    """Check that a server without teams does not take their job for a global one."""
+    assert "restock" not in old_server.run("decube jobs list -o name")
+    assert run not in old_server.run("decube jobs runs -o name")
+    assert old_server.attempt("decube jobs run restock").returncode != 0
+
+
 def errors_of_doctor(machine: Machine) -> list[str]:
+    """Return the errors, without the one that the old release reports for any mixed cluster."""
     findings = json.loads(machine.attempt("decube doctor --timeout 2m -o json").stdout)["findings"]
-    return [f"{machine.name}: {f['message']}" for f in findings if f["severity"] == "error"]
+    errors = (finding["message"] for finding in findings if finding["severity"] == "error")
+    return [f"{machine.name}: {error}" for error in errors if OLD_SKEW_POLICY not in error]
 
 
 def check_cluster(machine: Machine, machines: Sequence[Machine], writers: Writers) -> None:
@@ -80,22 +103,30 @@ def test_three_machines_are_upgraded_and_rolled_back_under_writes(tmp_path: Path
         new = build_release(lab.media, has_archive=True)
         assert new.archive
         write_checksums(new.archive)
+        shutil.copy(ROOT / "deploy/install.sh", lab.media)
         machines = install_cluster(lab, f"/media/{old.directory.name}")
         assert "0.1.0" in machines[0].run("decube --version")
         run = start_workloads(lab, machines)
-        before, errors = containers(machines[0]), []
+        before, errors, run_of_team = containers(machines[0]), [], ""
+        assert OLD_SKEW_POLICY in upgrade(machines[0], new, "--dry-run")["reason"]
 
-        changes = [(machine, new, "") for machine in machines]
-        changes += [(machine, old, "--rollback") for machine in reversed(machines)]
+        changes = [(machine, new, UPGRADE) for machine in machines]
+        changes += [(machine, old, ROLLBACK) for machine in reversed(machines)]
         with Writers(lab, machines) as writers:
-            for machine, target, options in changes:
-                writers.phase = f"{'rollback' if options else 'upgrade'} of {machine.name}"
-                result = upgrade(machine, None if options else target, options)
+            for machine, target, command in changes:
+                writers.phase = f"{'rollback' if target is old else 'upgrade'} of {machine.name}"
+                result = run_upgrade(machine, command)
                 print(writers.phase, result["log"], sep="\n")  # noqa: T201 - the report
                 assert result["outcome"] == "succeeded", result
                 assert selected_release(machine) == target.id
                 writers.phase = f"after the {writers.phase}"
+                run_of_team = run_of_team or submit_run_of_team(machine)
                 check_cluster(machine, machines, writers)
+                if target is old:
+                    check_job_of_team_is_hidden(machine, run_of_team)
+                elif machine is machines[0]:  # An old leader has dispatched a later global run.
+                    check_job_of_team_is_hidden(machines[1], run_of_team)
+                    assert "PENDING" in machine.run(f"decube jobs status {run_of_team} -o json")
                 assert containers(machine) == before
                 errors += errors_of_doctor(machine)
         assert writers.find_losses() == []

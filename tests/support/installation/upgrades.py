@@ -55,7 +55,12 @@ def upgrade(machine: Machine, release: Release | None = None, options: str = "")
     `rejected` by a check. `reason` says why, and `log` has the steps.
     """
     file = f"/media/{(release.archive or release.directory).name}" if release else ""
-    done = machine.attempt(f"decube upgrade {file} {options} -o json", timeout_s=1200)
+    return run_upgrade(machine, f"decube upgrade {file} {options}")
+
+
+def run_upgrade(machine: Machine, command: str) -> dict[str, Any]:
+    """Run a command that ends in `decube upgrade`, and return the result as `upgrade` does."""
+    done = machine.attempt(f"{command} -o json", timeout_s=1200)
     result = json.loads(done.stdout or "{}") or {"outcome": "rejected", "reason": done.stderr}
     return {**result, "log": done.stderr, "exit_code": done.returncode}
 

@@ -93,6 +93,7 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
     },
     "upgrade.md": {
         "sudo decube upgrade --release-key": _SIGNED,
+        "sudo sh install.sh": _SIGNED,
         "sudo decube upgrade": _INSTALLED,
         "sudo /opt/decube/releases/NEWER": "it needs a release with a newer format of the data",
         "/opt/decube/bin/decube replication": "it is for standbys that were installed manually",

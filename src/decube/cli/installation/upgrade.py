@@ -87,6 +87,7 @@ def upgrade(
     without a file, the command follows it, or shows how the last one ended.
 
     Upgrade the servers first, one after another, and then the other machines.
+    To skip minor versions, run the new release's own command, or install.sh.
     A dry run lists the Kubernetes objects that the release of this command
     migrates. Without a file it does only that, for any running server.
 
@@ -95,9 +96,10 @@ def upgrade(
 
     For example:
 
-        sudo decube upgrade decube-0.2.0-x86_64.tar.gz --dry-run
-        sudo decube upgrade decube-0.2.0-x86_64.tar.gz
+        sudo decube upgrade decube-VERSION-x86_64.tar.gz --dry-run
+        sudo decube upgrade decube-VERSION-x86_64.tar.gz
         sudo decube upgrade --rollback
+        sudo new-release/bin/decube upgrade decube-VERSION-x86_64.tar.gz
         new-release/bin/decube upgrade --dry-run
     """
     _validate_options(file, rollback=rollback, restore_snapshot=restore_snapshot)

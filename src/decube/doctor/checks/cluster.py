@@ -193,10 +193,13 @@ def check_versions(target: Target) -> Iterator[Result]:
     elif versions:
         found = "; ".join(f"{join_names(names[key])}: {key or 'older'}" for key in versions)
         remedy = "run `decube upgrade FILE` on the machines with the older version, servers first"
-        if all(may_be_mixed(version, versions[-1]) for version in versions):
+        # A client on a laptop is no part of the cluster, so its version does not count.
+        own = versions[-1] if target.installation is None else product_version()
+        if all(may_be_mixed(version, own) for version in versions):
             yield Result("warning", f"the versions differ: {found}", remedy)
         else:
-            yield Result("error", f"{SKEW_POLICY}, but there are {found}", remedy)
+            remedy = "upgrade the older machines; see `decube manual upgrade#skip-versions`"
+            yield Result("error", f"{own} {SKEW_POLICY}, but there are {found}", remedy)
 
 
 CHECKS: Final = (

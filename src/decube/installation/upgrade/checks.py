@@ -21,6 +21,7 @@ from decube.installation.versions import SKEW_POLICY, is_older, may_be_mixed
 from decube.kit.errors import Conflict, DecubeError, Exhausted, Invalid, Unavailable
 from decube.kit.files import PARTIAL
 from decube.kit.release import read_manifest, user_environment
+from decube.kit.version import product_version
 from decube.serving.supported_keys import check_supported_keys
 
 if TYPE_CHECKING:
@@ -33,6 +34,7 @@ RESERVE_BYTES: Final = 512 << 20
 """The space that an upgrade leaves to the running services."""
 _DESCRIBE_TIMEOUT_S: Final = 120
 _FORCE: Final = "--force upgrades anyway"
+_SKIPPING: Final = "see `decube manual upgrade#skip-versions`"
 
 
 def describe_own_release(layout: Layout, installation: Installation) -> dict[str, object]:
@@ -132,6 +134,13 @@ def check_quorum(server: LocalServer) -> None:
 
 def check_skew(layout: Layout, installation: Installation, target: Release) -> str:
     """Reject a version that may not be mixed with those of the cluster, and return any advice."""
+    own = product_version()
+    if not may_be_mixed(target.version, own):
+        raise Conflict(
+            f"the release is {target.version}, but this command is {own}, which {SKEW_POLICY}",
+            hint=f"run that release's own `decube upgrade`; {_SKIPPING}",
+        )
+    newer = target.version if is_older(own, target.version) else own
     server = responding_server(layout, installation)
     kubeconfig = layout.agent_kubeconfig if "node" in installation.roles else None
     try:
@@ -139,10 +148,10 @@ def check_skew(layout: Layout, installation: Installation, target: Release) -> s
     except DecubeError as error:
         return f"cannot compare the versions of the other machines: {error.message}"
     for kind, name, version in components:
-        if not may_be_mixed(version, target.version):
+        if not may_be_mixed(version, newer):
             raise Conflict(
-                f"the {kind} {name} runs {version}, and {SKEW_POLICY}",
-                hint=f"upgrade all machines to the versions in between first; {_FORCE}",
+                f"the {kind} {name} runs {version}, but {newer} {SKEW_POLICY}",
+                hint=f"upgrade this machine to {version} instead; {_SKIPPING}",
             )
     servers = (entry for entry in components if entry.kind == "server")
     if "server" not in installation.roles and any(
