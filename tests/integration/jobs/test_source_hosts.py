@@ -9,6 +9,7 @@ import socket
 import ssl
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -94,6 +95,23 @@ async def test_special_addresses_and_redirects_are_not_reached(
         assert other.requests == []
 
 
+@pytest.mark.parametrize("use_proxy", [True, False])
+async def test_the_proxy_is_used_only_on_request(
+    host: GitHost, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, use_proxy: bool
+) -> None:
+    """`0.0.0.0` leads to this machine, but unlike loopback it does not bypass a proxy."""
+    settings = GitSettings(allowed_networks=("0.0.0.0/32",), use_proxy=use_proxy)
+    spec = SourceSpec(url=host.url.replace("127.0.0.1", "0.0.0.0"))  # noqa: S104
+    with GitHost(tmp_path / "proxy") as proxy:
+        for name in ("HTTP_PROXY", "http_proxy"):
+            monkeypatch.setenv(name, proxy.url)
+        for name in ("NO_PROXY", "no_proxy"):
+            monkeypatch.setenv(name, "none.test")
+        with suppress(NotFound, Unavailable):  # this proxy forwards nothing
+            await read(host, spec, "", settings)
+    assert (bool(proxy.requests), bool(host.requests)) == (use_proxy, not use_proxy)
+
+
 async def test_links_and_submodules_are_not_followed(host: GitHost, tmp_path: Path) -> None:
     (tmp_path / "private").write_text("of the server")
     (host.tree / "link").symlink_to(tmp_path / "private")
@@ -144,11 +162,28 @@ def serve_ssh(listener: socket.socket, command: list[str], connections: int) -> 
             subprocess.run(command, stdin=connection, stdout=connection, check=False, timeout=30)
 
 
+def sshd_program(directory: Path) -> list[str]:
+    """Return how to start sshd. One that is only unpacked lacks its user and its paths."""
+    program = require("sshd")
+    if program == Path("/usr/sbin/sshd"):
+        return [str(program)]
+    libraries, users = program.parents[1] / "lib", directory / "passwd"
+    own = f"{getpass.getuser()}:*:{os.getuid()}:{os.getgid()}::{directory}:/bin/sh"
+    users.write_text(f"{own}\nsshd:*:65534:65534::/run/sshd:/bin/false\n")
+    return [
+        *("env", f"LD_PRELOAD={next(libraries.glob('*/libnss_wrapper.so*'))}"),
+        *(f"NSS_WRAPPER_PASSWD={users}", "NSS_WRAPPER_GROUP=/etc/group", str(program)),
+        *(f"-oSshdSessionPath={path}" for path in libraries.glob("openssh/sshd-session")),
+        *(f"-oSshdAuthPath={path}" for path in libraries.glob("openssh/sshd-auth")),
+    ]
+
+
 @pytest.fixture
 def sshd(tmp_path: Path) -> list[str]:
     """Return the command that serves one connection, and create three keys."""
     options = (f"AuthorizedKeysFile={tmp_path}/deploy.pub", "StrictModes=no")
-    command = [str(require("sshd")), "-i", "-q", "-f", os.devnull, "-h", f"{tmp_path}/server"]
+    require("ssh")
+    command = [*sshd_program(tmp_path), "-i", "-q", "-f", os.devnull, "-h", f"{tmp_path}/server"]
     command += [f"-o{option}" for option in options]
     if os.geteuid() == 0:
         Path("/run/sshd").mkdir(exist_ok=True)  # only its service would create it

@@ -64,6 +64,7 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
     "executors.md": {
         "apt-get install": "it installs packages",
         "decube executor start --runtime kubernetes": "it needs the reader's Kubernetes cluster",
+        "decube access tokens create --executor m1": "it needs an installed machine",
     },
     "job-choices.md": {
         "": "it needs a team and executors; see tests/integration/jobs/test_choices.py"
@@ -100,6 +101,7 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
     },
     "upgrade.md": {
         "sudo decube upgrade --release-key": _SIGNED,
+        "sudo sh install.sh": _SIGNED,
         "sudo decube upgrade": _INSTALLED,
         "sudo /opt/decube/releases/NEWER": "it needs a release with a newer format of the data",
         "/opt/decube/bin/decube replication": "it is for standbys that were installed manually",
