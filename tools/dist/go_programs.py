@@ -58,6 +58,7 @@ PROJECTS: Final = (
         "seccomp,netgo,osusergo,urfave_cli_no_docs",
     ),
     Project("compose", HERE / "go/compose", {"libexec/decube-compose": "."}),
+    Project("helm", HERE / "go/helm", {"libexec/helm": "helm.sh/helm/v4/cmd/helm"}),
     # Unlike the versions in distributions, this portmap uses nftables if there is no iptables.
     Project(
         "cni",
