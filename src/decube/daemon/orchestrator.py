@@ -44,7 +44,7 @@ from decube.orchestrator.node_registry.configuration import (
     NodeHeartbeatConfig,
     read_node_heartbeat_config,
 )
-from decube.orchestrator.options import ControlPlaneOptions
+from decube.orchestrator.options import ChartOptions, ControlPlaneOptions
 from decube.orchestrator.part import KubernetesControlPlanePart
 from decube.serving.part import Task
 from decube.serving.rest.streams import Drain
@@ -271,6 +271,10 @@ def _control_plane_options(settings: Settings) -> ControlPlaneOptions:
         reserved=reserved_addresses_of_server(settings).fields,
         virtual_addresses=VirtualAddressConfig(
             settings.orchestrator.virtual_address, settings.orchestrator.load_balancer_pool
+        ),
+        charts=ChartOptions(
+            allowed_networks=settings.orchestrator.chart_allowed_networks,
+            use_proxy=settings.orchestrator.chart_use_proxy,
         ),
     )
 

@@ -20,6 +20,14 @@ SCHEDULER: Final = "scheduler"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ChartOptions:
+    """How the leader downloads Helm charts."""
+
+    allowed_networks: tuple[str, ...] = ()
+    use_proxy: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ControlPlaneOptions:
     """Control plane settings that tests override. The defaults are the production values."""
 
@@ -37,6 +45,8 @@ class ControlPlaneOptions:
     reserved: ReservedAddressFields | None = None
     """What this server reserves. None lets Services have any address, as in Kubernetes."""
     virtual_addresses: VirtualAddressConfig = field(default_factory=VirtualAddressConfig)
+    charts: ChartOptions | None = None
+    """None installs no HelmCharts."""
 
     def is_controller_enabled(self, name: str) -> bool:
         """Return whether `--controllers` enables the named controller, or the scheduler."""

@@ -34,6 +34,8 @@ from decube.model.reserved_addresses import ReservedAddressFields, ReservedAddre
 from decube.model.virtual_addresses import pool_addresses
 from decube.orchestrator.api_servers import PeerApiServerTracker
 from decube.orchestrator.bootstrap import bootstrap_cluster, create_system_objects
+from decube.orchestrator.charts.activation import run_charts_while_enabled
+from decube.orchestrator.charts.config import ChartConfig
 from decube.orchestrator.migrations.runner import complete_migrations, try_migrating_objects
 from decube.orchestrator.object_fields import ObjectFields
 from decube.orchestrator.options import DEFAULT_OPTIONS, SCHEDULER, ControlPlaneOptions
@@ -390,6 +392,13 @@ class KubernetesControlPlanePart(Part):
         if self._options.is_controller_enabled(SCHEDULER):
             tasks[SCHEDULER] = partial(
                 run_scheduler_once_node_or_pod_exists, registry, watch_caches, clock
+            )
+        if self._options.charts is not None:
+            charts = ChartConfig(
+                self._options.charts, self._identity, self._token_key, self.servers
+            )
+            tasks["helm-chart-controller"] = partial(
+                run_charts_while_enabled, charts, registry, watch_caches, clock
             )
         tasks["bootstrap"] = lambda _: bootstrap_cluster(
             registry, store, clock, tunnel, has_dns=has_dns

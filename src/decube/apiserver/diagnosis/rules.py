@@ -9,6 +9,7 @@ from decube.apiserver.diagnosis import certificates, cluster, pods, services, wo
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.apiserver.diagnosis.view import STARTUP_S
 from decube.kube import kinds
+from decube.kube.charts.specs import CHARTS_GROUP
 from decube.kube.conditions import find_condition
 from decube.kube.metadata import annotations_of, is_terminating
 from decube.kube.workloads import job_finished_condition
@@ -42,7 +43,8 @@ _LASTING_KINDS: Final[tuple[ResourceKind, ...]] = (
 
 def diagnose(view: UserScopedLister, kind: ResourceKind, obj: Object) -> Finding | None:
     """Return what is wrong with an object, None if nothing is. Raises `ReadForbidden`."""
-    if is_terminating(obj):
+    is_failing_chart = kind.group == CHARTS_GROUP and any(_failing_conditions(obj))
+    if is_terminating(obj) and not is_failing_chart:
         return _diagnose_stuck_deletion(view, DiagnosedObjectRef.from_object(kind, obj), obj)
     if kind.custom is not None:
         return _diagnose_custom_resource(view, DiagnosedObjectRef.from_object(kind, obj), obj)
@@ -134,6 +136,8 @@ def _diagnose_custom_resource(
         return finding if finding.cause else None
     message = f"has {failing['type']}={failing['status']}: {failing.get('message', 'no message')}"
     reason = str(failing.get("reason") or failing["type"])
+    if subject.kind.group == CHARTS_GROUP and failing["type"] == "Ready":
+        return Finding(subject, reason, message, "see `decube manual charts#failures`")
     finding = Finding(subject, reason, message, "read the log of its operator")
     finding = finding.with_cause(failing_dependent)
     return finding if finding.cause or not view.is_recently_created(obj) else None

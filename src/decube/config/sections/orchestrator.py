@@ -138,6 +138,21 @@ class OrchestratorSettings(Section, frozen=True, kw_only=True):
             "file deletes nothing. Empty: none."
         ),
     ] = ""
+    chart_allowed_networks: Annotated[
+        tuple[str, ...],
+        string_setting(
+            "Networks from which Helm charts may be downloaded although they are loopback, "
+            "link-local or otherwise special, like `127.0.0.0/8`.",
+            parsers.read_network,
+        ),
+    ] = ()
+    chart_use_proxy: Annotated[
+        bool,
+        Meta(
+            description="Whether downloads of Helm charts follow `HTTPS_PROXY`, `HTTP_PROXY` and "
+            "`NO_PROXY`. The proxy resolves their names, so it must deny special addresses."
+        ),
+    ] = False
     secret_key_file: Annotated[
         str,
         path_setting(

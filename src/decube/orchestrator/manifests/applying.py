@@ -6,14 +6,16 @@ last wins, so a server that restarts with an old copy does not undo a change.
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from decube.kit.offload import estimate_json_cost
+from decube.kube.charts.specs import CHART_DEFINITION, DEFINITIONS_FILE, is_of_charts_addon
 from decube.kube.errors import StatusError, bad_request, conflict, ignore_status
-from decube.kube.kinds import PODS
-from decube.orchestrator.manifests.files import Manifest, ManifestSourceFileInfo
+from decube.kube.kinds import CUSTOM_RESOURCE_DEFINITIONS, PODS, built_in_kind
+from decube.orchestrator.manifests.files import Manifest, ManifestSourceFileInfo, read_manifest_file
 from decube.registry.apply import server_side_apply
 from decube.registry.options import WriteOptions
 
@@ -81,6 +83,24 @@ async def apply_manifest_unless_outdated(
             raise bad_request("it is invalid; `decube apply --dry-run -f FILE` says why") from None
         raise
     return ""
+
+
+async def enable_charts_unless_defined(registry: Registry) -> None:
+    """Create the add-on `charts` for a file with a HelmChart. Raises `StatusError`."""
+    with ignore_status("NotFound"):
+        await registry.get(CUSTOM_RESOURCE_DEFINITIONS, "", CHART_DEFINITION)
+        return
+    manifests = await asyncio.to_thread(read_manifest_file, DEFINITIONS_FILE, "charts", "")
+    for item, _ in manifests:
+        kind = built_in_kind(item["apiVersion"], item["kind"])
+        key = (item["metadata"].get("namespace", ""), item["metadata"]["name"])
+        with ignore_status("NotFound"):
+            existing = await registry.get(kind, *key)
+            if not is_of_charts_addon(dict(existing)):
+                raise bad_request(f"the add-on charts needs the name of {item['kind']} {key[1]}")
+            continue
+        with ignore_status("AlreadyExists"):
+            await registry.create(kind, item, WriteOptions(manager=FIELD_MANAGER))
 
 
 def _resolve_manifest_kind(kinds: Iterable[ResourceKind], item: Object) -> ResourceKind:

@@ -17,9 +17,14 @@ from decube.kit.documents.manifests import MANIFEST_SUFFIXES
 from decube.kit.errors import DecubeError, Invalid, system_reason
 from decube.kit.text import join_abbreviated
 from decube.kit.watched_directory import WatchedDirectory
+from decube.kube.charts.specs import CHARTS_GROUP
 from decube.kube.errors import StatusError
 from decube.kube.events import EventRecorder, EventType, InvolvedObject, PendingEvent
-from decube.orchestrator.manifests.applying import FIELD_MANAGER, apply_manifest_unless_outdated
+from decube.orchestrator.manifests.applying import (
+    FIELD_MANAGER,
+    apply_manifest_unless_outdated,
+    enable_charts_unless_defined,
+)
 from decube.orchestrator.manifests.files import Manifest, read_manifest_file
 from decube.registry.event_sink import RegistryEventSink
 
@@ -139,6 +144,8 @@ class ManifestDirectoryApplier:
     ) -> None:
         subject = f"{self._directory.name_of(file)}: {manifest.kind_and_name}"
         try:
+            if manifest.item["apiVersion"] == f"{CHARTS_GROUP}/v1":
+                await enable_charts_unless_defined(self._registry)
             newer = await apply_manifest_unless_outdated(self._registry, self._kinds, manifest)
         except (StatusError, DecubeError) as error:
             pending.errors.append(f"{subject}: {error.message}")

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 import msgspec
 
+from decube.kube.charts.specs import CHARTS_GROUP
 from decube.kube.kinds import (
     ADMISSION_GROUP,
     MUTATING_ADMISSION_POLICY_BINDINGS,
@@ -31,6 +32,7 @@ from decube.kube.kinds import (
 from decube.kube.resize import RESIZE_SUBRESOURCE
 from decube.kube.schema.semantic import POD_SPEC, semantic_equal
 from decube.kube.validation.pods import add_default_tolerations
+from decube.registry.admission.plugins.charts import validate_chart_writer
 from decube.registry.admission.plugins.default_classes import (
     set_default_ingress_class,
     set_default_storage_class,
@@ -295,8 +297,8 @@ class AdmissionChain:
         kind, options = attributes.kind, attributes.options
         if kind is POD_CERTIFICATE_REQUESTS and self._listers is not None:
             await validate_pod_certificate_request(attributes, self._listers)
-        if options.authorize_grant is not None and attributes.new is not None:
-            await options.authorize_grant(attributes.new, attributes.old)
+        if options.authorize_grant is not None or kind.group == CHARTS_GROUP:
+            await self._prevent_escalation(attributes)
         if "LimitRanger" not in self._disabled:
             await enforce_limit_ranges(attributes, self._listers)
         if options.subresource in _POD_SPEC_SUBRESOURCES:
@@ -311,6 +313,13 @@ class AdmissionChain:
             await self._validate_rules_of_namespace(attributes)
         if self._dynamic is not None and self._dynamic.may_apply_to_write(kind, options.user):
             await self._dynamic.validate(attributes)
+
+    async def _prevent_escalation(self, attributes: AdmissionAttributes) -> None:
+        """Deny a write that would give its user more permissions. Raises `StatusError`."""
+        if attributes.options.authorize_grant is not None and attributes.new is not None:
+            await attributes.options.authorize_grant(attributes.new, attributes.old)
+        if attributes.kind.group == CHARTS_GROUP and self._listers is not None:
+            await validate_chart_writer(attributes, self._listers, self._guard)
 
     async def _validate_rules_of_namespace(self, attributes: AdmissionAttributes) -> None:
         """Apply Pod Security and the rules for teams. Raises `StatusError`."""

@@ -1,0 +1,1 @@
+"""The kinds HelmChart and HelmChartConfig. `definitions.yaml` is the add-on `charts`."""

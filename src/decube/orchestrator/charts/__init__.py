@@ -1,0 +1,1 @@
+"""Installs HelmCharts with Helm (design 0076). Without the add-on, only `activation` runs."""

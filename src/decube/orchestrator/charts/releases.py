@@ -1,0 +1,128 @@
+"""Reads and repairs Helm's records of a release, through the API as the chart's ServiceAccount.
+
+Helm keeps each revision in a Secret. A revision that is `pending-*` locks the release, for ever if
+its Helm was killed. Helm has no command to unlock it, so it is marked as failed, as Flux does.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import gzip
+import json
+import zlib
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Final
+from urllib.parse import urlencode
+
+from decube.kit.crypto.trust import client_context
+from decube.kit.http.outgoing import Dialer, send_request
+from decube.orchestrator.charts.failure import ChartFailure
+
+if TYPE_CHECKING:
+    from decube.kube.metadata import Object
+
+_RESPONSE_BYTES_MAX: Final = 8 * 2**20
+_RECORD_BYTES_MAX: Final = 64 * 2**20
+_TIMEOUT_S: Final = 30.0
+_ONLY_METADATA: Final = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
+_GZIP: Final = 31
+
+
+@dataclass(frozen=True)
+class Revision:
+    """The metadata of one Secret of Helm."""
+
+    secret: str
+    number: int
+    created: str
+    labels: dict[str, str]
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether a Helm works on it, or did so when it was killed."""
+        return self.labels.get("status", "").startswith("pending-")
+
+
+@dataclass(frozen=True, kw_only=True)
+class Release:
+    """A release, and the way to its cluster. All methods raise `ChartFailure`."""
+
+    namespace: str
+    name: str
+    server: str
+    ca_pem: str
+    token: str = field(repr=False)
+
+    async def last_revision(self) -> Revision | None:
+        """Return the newest revision, None if the release does not exist."""
+        query = urlencode({"labelSelector": f"owner=helm,name={self.name}"})
+        listed = await self._call("GET", f"?{query}", {"Accept": _ONLY_METADATA})
+        revisions = [
+            Revision(found["name"], int(version), found["creationTimestamp"], found["labels"])
+            for found in (item["metadata"] for item in listed["items"] or ())
+            if (version := found["labels"].get("version", "")).isdecimal()
+        ]
+        return max(revisions, key=lambda revision: revision.number, default=None)
+
+    async def chart_of(self, revision: Revision) -> str:
+        """Return the name and version of a revision's chart, as `helm list` shows them."""
+        match await self._read(revision):
+            case _, {"chart": {"metadata": {"name": str(name), "version": str(version)}}}:
+                return f"{name}-{version}"[:256]
+        return "the chart"
+
+    async def mark_as_failed(self, revision: Revision) -> None:
+        """End a pending revision, unless its Helm does so first."""
+        secret, record = await self._read(revision)
+        if secret["metadata"]["labels"] != revision.labels:
+            return
+        record["info"] |= {"status": "failed", "description": "Helm was interrupted"}
+        secret["metadata"]["labels"]["status"] = "failed"
+        secret["data"]["release"] = await asyncio.to_thread(_encode_record, record)
+        headers = {"Content-Type": "application/json"}
+        await self._call("PUT", f"/{revision.secret}", headers, json.dumps(secret).encode())
+
+    async def _read(self, revision: Revision) -> tuple[Object, Object]:
+        secret = await self._call("GET", f"/{revision.secret}", {})
+        try:
+            return secret, await asyncio.to_thread(_decode_record, secret["data"]["release"])
+        except (KeyError, TypeError, ValueError, RecursionError, zlib.error):
+            message = f"the Secret {self.namespace}/{revision.secret} is not a release of Helm"
+            raise ChartFailure("ReleaseUnreadable", message) from None
+
+    async def _call(
+        self, method: str, suffix: str, headers: dict[str, str], body: bytes | None = None
+    ) -> Object:
+        try:
+            response = await send_request(
+                method,
+                f"{self.server}/api/v1/namespaces/{self.namespace}/secrets{suffix}",
+                timeout_s=_TIMEOUT_S,
+                bytes_max=_RESPONSE_BYTES_MAX,
+                headers=headers | {"Authorization": f"Bearer {self.token}"},
+                body=body,
+                tls=client_context(self.ca_pem),
+                dialer=Dialer({}),
+            )
+            result: Object = json.loads(response.body)
+        except (OSError, ValueError) as error:
+            raise ChartFailure("ReleaseUnreadable", f"cannot read the release: {error}") from error
+        if response.status != HTTPStatus.OK:
+            message = f"Helm keeps its release in Secrets: {result.get('message')}"
+            raise ChartFailure("ReleaseUnreadable", message)
+        return result
+
+
+def _decode_record(data: str) -> Object:
+    """Follow Helm's `decodeRelease`, after the base64 of the Secret itself."""
+    packed = base64.b64decode(base64.b64decode(data))
+    record: Object = json.loads(zlib.decompressobj(_GZIP).decompress(packed, _RECORD_BYTES_MAX))
+    if not isinstance(record["info"], dict):
+        raise TypeError("info")
+    return record
+
+
+def _encode_record(record: Object) -> str:
+    return base64.b64encode(base64.b64encode(gzip.compress(json.dumps(record).encode()))).decode()

@@ -1,0 +1,47 @@
+"""Finding a chart in the index of a repository, and turning `spec.set` into options."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+import yaml
+
+from decube.orchestrator.charts.helm import set_arguments
+from decube.orchestrator.charts.repositories import choose_version, read_index_entries
+
+INDEX = b"""
+entries:
+  other: [{version: 9.0.0, urls: [other.tgz]}]
+  shop:
+  - dependencies: [{name: database, version: 7.0.0}]
+    annotations: {version: "8", urls: none}
+    urls: [first.tgz, mirror.tgz]
+    version: "1.10"
+  - {version: 0.1.0}
+generated: today
+"""
+
+
+@pytest.mark.parametrize("index", [INDEX, json.dumps(yaml.safe_load(INDEX)).encode()])
+def test_only_the_fields_of_the_entry_itself_count(index: bytes) -> None:
+    assert read_index_entries(index, "shop") == {"1.10": {"version": "1.10", "urls": "first.tgz"}}
+    assert not read_index_entries(index, "database")
+
+
+@pytest.mark.parametrize(
+    ("requested", "chosen"),
+    [("", "v1.10.0"), ("1.10.0", "v1.10.0"), ("2.0.0-rc.1", "2.0.0-rc.1"), ("1.9.1", None)],
+)
+def test_the_default_is_the_highest_stable_version(requested: str, chosen: str | None) -> None:
+    assert choose_version(["2.0.0-rc.1", "v1.10.0", "1.9.0+build"], requested) == chosen
+
+
+def test_set_keeps_strings_as_strings() -> None:
+    assert list(set_arguments({"a": "1", "b": 1, "c": "true", "d": "x,y", "e": "{x,y}"})) == [
+        "--set-string=a=1",
+        "--set=b=1",
+        "--set=c=true",
+        r"--set-string=d=x\,y",
+        "--set-string=e={x,y}",
+    ]
