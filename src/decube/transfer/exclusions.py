@@ -61,7 +61,9 @@ _COMPONENTS: Final = (
         r"(rke2-)?metrics-server|aggregated-metrics-reader|v1beta1\.metrics\.k8s\.io",
     ),
     Component(
-        "k3s' Helm controller: its releases are copied; upgrade them with `helm`",
+        # A copied HelmChart would run Helm at once, and so start the workloads that are held.
+        "HelmCharts: their releases are copied; apply them again when the data has moved, see "
+        "`decube manual charts#from-k3s`",
         "chart-(content|values)",
         groups=r"helm\.cattle\.io",
     ),

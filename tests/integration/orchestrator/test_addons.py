@@ -15,6 +15,7 @@ from decube.kube.kinds import INGRESS_CLASSES, SERVICES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
 
     from tests.support.cli import Cli
 
@@ -97,3 +98,35 @@ def test_another_default_class_stays_the_default(cli: Cli, server: Cluster) -> N
     create_class(server, "nginx")
     assert "nginx stays the default" in cli("addons", "enable", "ingress", "--no-wait").stderr
     assert not server.objects.get(INGRESS_CLASSES, "traefik")["metadata"].get("annotations")
+
+
+def test_the_gateway_provider_stays_until_its_add_on_is_disabled(cli: Cli) -> None:
+    def serves_gateways() -> bool:
+        shown = cli("get", "daemonset", "traefik", "-n", "kube-system", "-o", "json").stdout
+        return "kubernetesgateway=true" in shown
+
+    assert cli("addons", "enable", "gateway", "--no-wait", "--image=own:1").returncode == 0
+    assert cli("addons", "enable", "ingress", "--no-wait").returncode == 0
+    assert serves_gateways()
+    assert "gateway needs ingress" in cli("addons", "disable", "ingress").stderr
+    assert cli("addons", "disable", "gateway").stdout.count("deleted") == 9
+    assert not serves_gateways()
+    assert status(cli)["image"] == "own:1"
+
+
+def test_definitions_with_objects_of_the_user_stay(cli: Cli, tmp_path: Path) -> None:
+    assert "has 3 images" in cli("addons", "enable", "cert-manager", "--image=own:1").stderr
+    done = cli("addons", "enable", "cert-manager", "--timeout", "100ms")
+    assert "cert-manager is enabled, but not ready" in done.stderr
+    for kind in ("mutating", "validating"):  # Without nodes, its webhook does not run.
+        cli("delete", f"{kind}webhookconfiguration", "cert-manager-webhook")
+    (file := tmp_path / "issuer.yaml").write_text(
+        "{apiVersion: cert-manager.io/v1, kind: Issuer, metadata: {name: own}, "
+        "spec: {selfSigned: {}}}"
+    )
+    assert cli("apply", "-f", str(file)).returncode == 0
+    done = cli("addons", "disable", "cert-manager")
+    assert "issuers.cert-manager.io stays" in done.stderr
+    assert "certificates.cert-manager.io deleted" in done.stdout
+    assert "namespace/" not in done.stdout
+    assert cli("get", "issuer", "own").returncode == 0

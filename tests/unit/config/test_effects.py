@@ -103,6 +103,10 @@ KEY_TESTS = {
     "test_a_stored_service_stays_writable_and_says_why_it_is_pending",
     "orchestrator.manifests_dir": "integration/orchestrator/test_manifest_directory.py::"
     "test_a_change_is_applied_and_a_removal_deletes_nothing",
+    "orchestrator.chart_allowed_networks": "integration/orchestrator/test_charts.py::"
+    "test_a_chart_reaches_no_denied_address_and_no_file",
+    "orchestrator.chart_use_proxy": "unit/orchestrator/test_chart_repositories.py::"
+    "test_the_proxy_is_used_only_on_request",
     "orchestrator.secret_key_file": "integration/orchestrator/test_identity.py::"
     "test_servers_with_the_same_secret_trust_the_same_clients",
     "jobs.enabled": "integration/jobs/test_settings.py::test_disabled_jobs_cost_nothing",

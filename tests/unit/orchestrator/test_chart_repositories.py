@@ -6,9 +6,13 @@ import json
 
 import pytest
 import yaml
+from tests.support.orchestrator.charts import chart_repository
 
+from decube.orchestrator.charts.downloads import Downloader
 from decube.orchestrator.charts.helm import set_arguments
+from decube.orchestrator.charts.inputs import ChartInputs
 from decube.orchestrator.charts.repositories import choose_version, read_index_entries
+from decube.orchestrator.options import ChartOptions
 
 INDEX = b"""
 entries:
@@ -45,3 +49,18 @@ def test_set_keeps_strings_as_strings() -> None:
         r"--set-string=d=x\,y",
         "--set-string=e={x,y}",
     ]
+
+
+@pytest.mark.parametrize("chart_use_proxy", [False, True])
+async def test_the_proxy_is_used_only_on_request(
+    monkeypatch: pytest.MonkeyPatch, *, chart_use_proxy: bool
+) -> None:
+    """`0.0.0.0` leads to this machine, but unlike loopback it does not bypass a proxy."""
+    options = ChartOptions(allowed_networks=("0.0.0.0/32",), use_proxy=chart_use_proxy)
+    with chart_repository() as (address, requested):
+        for name, value in (("http_proxy", f"http://{address}"), ("no_proxy", "none.test")):
+            monkeypatch.setenv(name, value)
+            monkeypatch.setenv(name.upper(), value)
+        url = f"http://0.0.0.0:{address.partition(':')[2]}/charts/index.yaml"
+        await Downloader(options, ChartInputs({})).get(url, 2**16, {})
+    assert requested == [url if chart_use_proxy else "/charts/index.yaml"]

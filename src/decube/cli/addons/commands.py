@@ -6,8 +6,8 @@ from typing import Annotated, Any, Final
 from cyclopts import App, Parameter
 
 from decube.cli.addons.catalogue import DESCRIPTIONS, Addon, AddonName
-from decube.cli.addons.conflicts import keep_default_class, require_no_conflicts
-from decube.cli.addons.status import AddonStatus, read_status
+from decube.cli.addons.conflicts import find_removable, keep_default_class, require_no_conflicts
+from decube.cli.addons.status import AddonStatus, is_enabled, read_status
 from decube.cli.options import Output
 from decube.cli.orchestrator.apply import (
     DryRun,
@@ -22,7 +22,7 @@ from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_list, print_object
 from decube.cli.terminal.table import print_table
 from decube.kit.clock import SystemClock
-from decube.kit.errors import DecubeError, Invalid, NotFound, Unavailable
+from decube.kit.errors import Conflict, DecubeError, Invalid, NotFound, Unavailable
 
 app = App(name="addons", help="Install components such as an ingress controller.", version_flags=[])
 Name = Annotated[AddonName, Parameter(help="The add-on.")]
@@ -76,18 +76,15 @@ def enable(
         decube addons enable ingress
         decube addons enable ingress --image registry.example.com/traefik:v3.6.12
         decube addons enable ingress --dry-run -o yaml
+        decube addons enable cert-manager
     """
     if not image.isprintable() or " " in image:
         raise Invalid(f'--image is not the name of an image: "{image}"', field="image")
 
     async def work(session: Session) -> None:
-        addon = Addon.load(name, await session.kinds())
-        await require_no_conflicts(session.api, addon)
-        addon.choose_image(image, await get_or_none(session.api, addon.workload.path))
-        if other := await keep_default_class(session.api, addon):
-            report(
-                f"the IngressClass {other} stays the default: set ingressClassName to use {name}"
-            )
+        addon = await _prepare(session, name, image)
+        if name == "ingress" and await _has_gateway(session):
+            addon.serve_gateways()
         is_shown = output == "table"
         await _apply(session, addon, dry_run=True, is_shown=is_shown and dry_run)
         if dry_run:
@@ -114,6 +111,8 @@ def disable(
 ) -> None:
     """Remove an add-on. Your own objects, such as Ingresses, stay.
 
+    So do its namespace, and each CustomResourceDefinition that still has objects.
+
     For example:
 
         decube addons disable ingress
@@ -121,10 +120,16 @@ def disable(
 
     async def work(session: Session) -> list[str]:
         addon, deleted = Addon.load(name, await session.kinds()), []
-        for manifest in reversed(addon.manifests):
-            current = await get_or_none(session.api, manifest.path)
-            if current is None or not addon.owns(current):
-                continue
+        if name == "ingress" and await _has_gateway(session):
+            raise Conflict(
+                "gateway needs ingress", hint="run `decube addons disable gateway` first"
+            )
+        removable = await find_removable(session.api, addon)
+        ingress = Addon.load("ingress", await session.kinds())
+        if name == "gateway" and removable and await is_enabled(session.api, ingress):
+            ingress = await _prepare(session, "ingress", "")
+            await _apply(session, ingress, dry_run=dry_run, is_shown=False)
+        for manifest, current in removable:
             options = {
                 "preconditions": {"uid": current["metadata"]["uid"]},
                 "dryRun": ["All"] * dry_run,
@@ -142,6 +147,21 @@ def disable(
         print_line(reference + (" deleted" + " (dry run)" * dry_run) * (output == "table"))
     if not deleted and output == "table":
         print_line(f"{name} is not enabled")
+
+
+async def _prepare(session: Session, name: AddonName, image: str) -> Addon:
+    """Load an add-on, and adapt it to the cluster. Raises `Conflict` and `Invalid`."""
+    addon = Addon.load(name, await session.kinds())
+    await require_no_conflicts(session.api, addon)
+    installed = await get_or_none(session.api, addon.workloads[0].path) if addon.workloads else None
+    addon.choose_image(image, installed)
+    if other := await keep_default_class(session.api, addon):
+        report(f"the IngressClass {other} stays the default: set ingressClassName to use ingress")
+    return addon
+
+
+async def _has_gateway(session: Session) -> bool:
+    return await is_enabled(session.api, Addon.load("gateway", await session.kinds()))
 
 
 async def _apply(session: Session, addon: Addon, *, dry_run: bool, is_shown: bool) -> None:
@@ -180,7 +200,8 @@ def _print_status(status: AddonStatus, output: str) -> None:
     elif output == "name":
         print_line(status.name)
     elif status.state == "ready":
-        print_line(f"{status.name} is ready at {', '.join(status.addresses)}")
+        addresses = ", ".join(status.addresses)
+        print_line(f"{status.name} is ready{addresses and ' at '}{addresses}")
     else:
         print_line(f"{status.name} is enabled; `decube addons list` shows when it is ready")
 

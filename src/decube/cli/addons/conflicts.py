@@ -2,12 +2,15 @@
 
 from typing import TYPE_CHECKING, Final
 
-from decube.cli.addons.catalogue import ADDON_LABEL, Addon
+from decube.cli.addons.catalogue import ADDON_LABEL, Addon, addon_of
 from decube.cli.orchestrator.apply import get_or_none
+from decube.cli.terminal.errors import report
+from decube.client.kubernetes.resource import Resource
 from decube.kit.errors import Conflict
 from decube.model.virtual_addresses import POOL_CONDITION
 
 if TYPE_CHECKING:
+    from decube.cli.orchestrator.manifests import Manifest
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.resource import Object
 
@@ -18,10 +21,10 @@ async def require_no_conflicts(api: "KubernetesClient", addon: Addon) -> None:
     """Reject objects of others that have the add-on's names or ports. Raises `Conflict`."""
     for manifest in addon.manifests:
         current = await get_or_none(api, manifest.path)
-        if current is not None and not addon.owns(current):
+        if current is not None and not addon.owns(current) and manifest.kind.name != "Namespace":
             raise Conflict(
                 f"{manifest.reference} exists, and does not have the label "
-                f"{ADDON_LABEL}={addon.name}",
+                f"{ADDON_LABEL}={addon_of(manifest.obj)}",
                 hint="keep using that installation, or remove it first; nothing was changed",
             )
     for manifest in addon.of_kind("Service"):
@@ -34,6 +37,38 @@ async def require_no_conflicts(api: "KubernetesClient", addon: Addon) -> None:
                     + f" has port {min(shared)} of the nodes already",
                     hint="give it another port, or the type ClusterIP and an Ingress",
                 )
+
+
+async def find_removable(api: "KubernetesClient", addon: Addon) -> "list[tuple[Manifest, Object]]":
+    """Return the objects of an add-on whose deletion takes nothing of the user's with it.
+
+    Raises `Conflict` if HelmCharts exist: their controller is in the server, and would go on.
+    """
+    removable = []
+    for manifest in reversed(addon.own_manifests):
+        current = await get_or_none(api, manifest.path)
+        if current is None or not addon.owns(current) or manifest.kind.name == "Namespace":
+            continue
+        if manifest.kind.name == "CustomResourceDefinition" and await _has_objects(api, current):
+            if addon.name == "charts":
+                raise Conflict(
+                    f"there are still {manifest.name}",
+                    hint="delete them first; `decube manual charts#deletion` says how to keep "
+                    "their releases",
+                )
+            report(f"{manifest.reference} stays, because it has objects")
+            continue
+        removable.append((manifest, current))
+    return removable
+
+
+async def _has_objects(api: "KubernetesClient", definition: "Object") -> bool:
+    """Return whether a CRD has objects other than those of add-ons."""
+    spec = definition["spec"]
+    version = next(version["name"] for version in spec["versions"] if version["storage"])
+    path = Resource(f"{spec['group']}/{version}", spec["names"]["plural"]).path("", "")
+    listed = await api.call("GET", f"{path}?limit=1&labelSelector=%21{ADDON_LABEL}")
+    return bool(listed["items"] or listed["metadata"].get("continue"))
 
 
 async def keep_default_class(api: "KubernetesClient", addon: Addon) -> str:

@@ -2,17 +2,20 @@
 
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
-from decube.cli.addons.catalogue import ADDON_LABEL, Addon, image_of
+from decube.cli.addons.catalogue import Addon, image_of
 from decube.cli.orchestrator.apply import get_or_none
 from decube.cli.orchestrator.rollout import rollout_status
 from decube.client.kubernetes.resource import Resource
+from decube.kit.errors import Unavailable
 from decube.kit.text import count_of
 
 if TYPE_CHECKING:
+    from decube.cli.orchestrator.manifests import Manifest
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.resource import Object
 
 _PODS, _NODES, _EVENTS = (Resource("v1", name) for name in ("pods", "nodes", "events"))
+_AWAITED_CONDITIONS: Final = {"CustomResourceDefinition": "Established", "GatewayClass": "Accepted"}
 _PULL_FAILURES: Final = ("ErrImagePull", "ImagePullBackOff", "InvalidImageName")
 _PULL_HINT: Final = (
     "check /etc/decube/registries.yaml on that node, put an archive of the image in its "
@@ -33,35 +36,66 @@ class AddonStatus(NamedTuple):
 
 async def read_status(api: "KubernetesClient", addon: Addon) -> AddonStatus:
     """Return the state of an add-on in the cluster."""
-    workload = await get_or_none(api, addon.workload.path)
-    if workload is None or not addon.owns(workload):
-        return AddonStatus(addon.name, "disabled", image_of(addon.workload.obj))
-    is_rolled_out, progress = rollout_status("DaemonSet", workload)
-    status = AddonStatus(addon.name, "not ready", image_of(workload), progress)
-    if not is_rolled_out:
-        reason, hint = await _explain_pods(api, addon)
-        return status._replace(detail="; ".join(filter(None, (progress, reason))), hint=hint)
-    count = workload["status"].get("desiredNumberScheduled", 0)
-    if not count:
-        hint = "it starts by itself when a node joins; `decube nodes list` shows the nodes"
-        return status._replace(detail="the cluster has no node that can run it", hint=hint)
-    for manifest in addon.manifests:
+    image = image_of(addon.workloads[0].obj) if addon.workloads else ""
+    if not await is_enabled(api, addon):
+        return AddonStatus(addon.name, "disabled", image)
+    if addon.workloads and (installed := await get_or_none(api, addon.workloads[0].path)):
+        image = image_of(installed)
+    return await _read_status_of_objects(api, addon, image)
+
+
+async def _read_status_of_objects(api: "KubernetesClient", addon: Addon, image: str) -> AddonStatus:
+    status, detail = AddonStatus(addon.name, "not ready", image), ""
+    for manifest in sorted(addon.manifests, key=lambda item: item not in addon.workloads):
         if (current := await get_or_none(api, manifest.path)) is None:
             hint = f"`decube addons enable {addon.name}` creates it again"
             return status._replace(detail=f"{manifest.reference} is missing", hint=hint)
-        if manifest.kind.name == "Service":
+        if manifest.kind.name in ("DaemonSet", "Deployment"):
+            if (problem := await _explain_workload(api, manifest, current)) is not None:
+                return status._replace(detail=problem[0], hint=problem[1])
+            if count := current["status"].get("desiredNumberScheduled"):
+                detail = f"runs on {count_of(count, 'node')}"
+        elif manifest.kind.name == "Service" and current["spec"]["type"] == "LoadBalancer":
             entries = current["status"]["loadBalancer"].get("ingress") or ()
             addresses = tuple(entry.get("ip") or entry["hostname"] for entry in entries)
             if not addresses:
                 return status._replace(detail=f"{manifest.reference} has no address yet")
             status = status._replace(addresses=addresses)
-    return status._replace(state="ready", detail=f"runs on {count_of(count, 'node')}")
+        elif (awaited := _AWAITED_CONDITIONS.get(manifest.kind.name)) and (
+            _condition(current, awaited).get("status") != "True"
+        ):
+            return status._replace(detail=f"{manifest.reference} is not {awaited.lower()} yet")
+    return status._replace(state="ready", detail=detail)
 
 
-async def _explain_pods(api: "KubernetesClient", addon: Addon) -> tuple[str, str]:
+async def is_enabled(api: "KubernetesClient", addon: Addon) -> bool:
+    """Return whether the cluster has an add-on, be it working or not."""
+    marker = await get_or_none(api, addon.marker.path)
+    return marker is not None and addon.owns(marker)
+
+
+async def _explain_workload(
+    api: "KubernetesClient", workload: "Manifest", current: "Object"
+) -> tuple[str, str] | None:
+    """Return what a workload waits for and what to do about it; None if it works."""
+    try:
+        is_rolled_out, progress = rollout_status(workload.kind.name, current)
+    except Unavailable as error:
+        is_rolled_out, progress = False, error.message
+    if not is_rolled_out:
+        reason, hint = await _explain_pods(api, workload)
+        return "; ".join(filter(None, (progress, reason))), hint
+    if workload.kind.name == "DaemonSet" and not current["status"].get("desiredNumberScheduled"):
+        hint = "it starts by itself when a node joins; `decube nodes list` shows the nodes"
+        return "the cluster has no node that can run it", hint
+    return None
+
+
+async def _explain_pods(api: "KubernetesClient", workload: "Manifest") -> tuple[str, str]:
     """Return why the first pod that is not ready waits, and what to do about it."""
-    namespace = addon.workload.namespace
-    pods, _ = await api.list(_PODS, {"labelSelector": f"{ADDON_LABEL}={addon.name}"}, namespace)
+    namespace, labels = workload.namespace, workload.obj["spec"]["selector"]["matchLabels"]
+    selector = ",".join(f"{name}={value}" for name, value in labels.items())
+    pods, _ = await api.list(_PODS, {"labelSelector": selector}, namespace)
     waiting = [
         pod
         for pod in pods
@@ -69,8 +103,8 @@ async def _explain_pods(api: "KubernetesClient", addon: Addon) -> tuple[str, str
         and not pod["metadata"].get("deletionTimestamp")
     ]
     if not waiting:
-        hint = f"`decube describe -n {namespace} {addon.workload.reference}` shows more"
-        return "" if pods else await _last_warning(api, namespace, addon.workload.name), hint
+        hint = f"`decube describe -n {namespace} {workload.reference}` shows more"
+        return "" if pods else await _last_warning(api, namespace, workload.name), hint
     pod = waiting[0]
     name, node = pod["metadata"]["name"], pod["spec"].get("nodeName")
     hint = f"`decube describe -n {namespace} pod/{name}` shows more"

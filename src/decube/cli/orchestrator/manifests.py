@@ -132,7 +132,9 @@ def resolve_manifests(
         if kind is None:
             raise Invalid(
                 f"{source}: the server has no {obj['kind']} in {obj['apiVersion']}",
-                hint="check apiVersion and kind; a custom resource needs its definition first",
+                hint="run `decube addons enable charts` first"
+                if obj["apiVersion"] == "helm.cattle.io/v1"
+                else "check apiVersion and kind; a custom resource needs its definition first",
             )
         if not obj["metadata"]["name"]:  # Its path would be that of all objects.
             raise Invalid(f"{source}: metadata.name is empty", field="file")

@@ -1,0 +1,208 @@
+"""HelmCharts, with a real Helm and a repository on loopback."""
+
+from __future__ import annotations
+
+import base64
+import json
+import os
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import httpx2
+import pytest
+from tests.support.cli import InnerCli
+from tests.support.orchestrator.charts import chart_archive, chart_repository
+from tests.support.orchestrator.server import Orchestrator
+from tests.support.tools import require
+from tests.support.waiting import wait_until
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+pytestmark = pytest.mark.requires("helm", "kubectl")
+CONTENT = base64.b64encode(chart_archive()).decode()
+
+
+class Charts:
+    """A server whose add-on was enabled by a file in its directory of manifests."""
+
+    def __init__(self, server: Orchestrator) -> None:
+        self.server = server
+        self.cli = InnerCli(
+            {"KUBECONFIG": str(server.kubeconfig), "DECUBE_ADDRESS": server.rest_address}
+        )
+
+    def apply(self, *objects: dict[str, Any]) -> str:
+        file = self.server.directory / "objects.yaml"
+        file.write_text("\n---\n".join(map(json.dumps, objects)))
+        done = self.cli("apply", "-f", str(file))
+        assert done.returncode == 0, done.stderr
+        return done.stderr
+
+    def get(self, kind: str, name: str, namespace: str = "kube-system") -> dict[str, Any]:
+        done = self.cli("get", kind, name, "-n", namespace, "-o", "json")
+        return dict(json.loads(done.stdout)) if done.returncode == 0 else {}
+
+    def wait_for(self, name: str, text: str, namespace: str = "kube-system") -> str:
+        """Return the message of a chart once it contains a text."""
+        seen = [""]
+
+        def has_text() -> bool:
+            status = self.get("helmchart", name, namespace).get("status", {})
+            seen[0] = status.get("conditions", [{}])[0].get("message", "")
+            return text in seen[0]
+
+        try:
+            wait_until(has_text, f"{name} reports {text}")
+        except AssertionError as error:
+            raise AssertionError(f"it reports: {seen[0]}") from error
+        return seen[0]
+
+    def problems(self) -> str:
+        """Return the list that `decube doctor` shows."""
+        token = (self.server.directory / "data" / "local-token").read_text().strip()
+        url = f"http://{self.server.rest_address}/api/v1/problems"
+        return httpx2.get(url, headers={"Authorization": f"Bearer {token}"}).text
+
+    def values(self, name: str) -> dict[str, Any]:
+        return dict(json.loads(self.get("configmap", name)["data"]["values"]))
+
+
+def chart(name: str, namespace: str = "kube-system", **spec: object) -> dict[str, Any]:
+    return {
+        "apiVersion": "helm.cattle.io/v1",
+        "kind": "HelmChart",
+        "metadata": {"name": name, "namespace": namespace},
+        "spec": spec if "chart" in spec else {"chartContent": CONTENT, **spec},
+    }
+
+
+def secret(name: str, **data: str) -> dict[str, Any]:
+    metadata = {"name": name, "namespace": "kube-system"}
+    return {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": data}
+
+
+def login(password: str) -> dict[str, Any]:
+    return secret("login", username="reader", password=password)
+
+
+@pytest.fixture(scope="module")
+def repository() -> Iterator[str]:
+    with chart_repository() as (address, _):
+        yield address
+
+
+@pytest.fixture(scope="module")
+def charts(tmp_path_factory: pytest.TempPathFactory, repository: str) -> Iterator[Charts]:
+    manifests = tmp_path_factory.mktemp("manifests")
+    first = chart("first", chart="greeter", repo=f"http://{repository}/charts")
+    (manifests / "first.json").write_text(json.dumps(first))
+    with Orchestrator(
+        tmp_path_factory.mktemp("server"),
+        DECUBE_ORCHESTRATOR_MANIFESTS_DIR=str(manifests),
+        DECUBE_ORCHESTRATOR_CHART_ALLOWED_NETWORKS="127.0.0.1/32",
+        TMPDIR=str(tmp_path_factory.mktemp("helm")),
+        PATH=f"{Path(require('helm')).parent}:{os.environ['PATH']}",
+    ) as server:
+        server.ensure_started()
+        charts = Charts(server)
+        charts.wait_for("first", "is deployed")
+        yield charts
+
+
+def test_a_file_installs_the_latest_stable_version(charts: Charts) -> None:
+    assert charts.get("configmap", "first")["data"]["version"] == "1.10.0"
+    assert charts.get("helmchart", "first")["status"]["chart"] == "greeter-1.10.0"
+    assert "charts is ready" in charts.cli("addons", "enable", "charts").stdout
+    assert "there are still helmcharts" in charts.cli("addons", "disable", "charts").stderr
+
+
+def test_a_release_follows_its_inputs_and_survives_a_failed_upgrade(charts: Charts) -> None:
+    spec = {
+        "valuesContent": "{a: content, b: content, c: content, d: content}",
+        "valuesSecrets": [{"name": "shop"}],
+        "set": {"d": "x,y", "count": 3, "tag": "007"},
+        "failurePolicy": "reinstall",
+    }
+    config = chart("shop") | {"kind": "HelmChartConfig", "spec": {"values": {"c": "config"}}}
+    assert "reinstall acts as retry" in charts.apply(config, chart("shop", **spec))
+    charts.wait_for("shop", "the Secret kube-system/shop does not exist")
+    charts.apply(secret("shop", values="{b: secret, c: secret}"))
+    charts.wait_for("shop", "deployed as revision 1")
+    values = {"a": "content", "b": "secret", "c": "config", "d": "x,y", "count": 3, "tag": "007"}
+    assert charts.values("shop") == values
+
+    charts.apply(secret("shop", values="fail: hunter2-hunter2"))
+    assert charts.wait_for("shop", "no good").endswith("no good: ***")
+    assert charts.values("shop") == values
+    assert "no good: ***" in charts.cli("why", "helmchart/shop", "-n", "kube-system").stdout
+    assert "no good: ***" in charts.problems()
+    wait_until(lambda: "no good" in charts.cli("events", "-n", "kube-system").stdout, "an event")
+
+    charts.cli("delete", "helmchart", "shop", "-n", "kube-system")
+    wait_until(lambda: not charts.get("helmchart", "shop"), "the chart is deleted")
+    assert not charts.get("configmap", "shop")
+
+
+def test_a_private_registry_and_a_release_that_is_kept(charts: Charts, repository: str) -> None:
+    spec = {"version": "3.0.0", "plainHTTP": True, "authSecret": {"name": "login"}}
+    private = chart("private", chart=f"oci://{repository}/greeter", **spec)
+    private["metadata"]["annotations"] = {"decube.io/keep-release": "true"}
+    charts.apply(login("wrong"), private)
+    charts.wait_for("private", "/token: the server responds with status 401")
+    charts.apply(login("sesame"))
+    charts.wait_for("private", "greeter-3.0.0 is deployed")
+    charts.cli("delete", "helmchart", "private", "-n", "kube-system")
+    wait_until(lambda: not charts.get("helmchart", "private"), "the chart is deleted")
+    assert charts.get("configmap", "private")
+
+
+def test_a_chart_reaches_no_denied_address_and_no_file(
+    charts: Charts, repository: str, tmp_path: Path
+) -> None:
+    (tmp_path / "file.json").write_text('{"required": ["text-of-the-file"]}')
+    with chart_repository("127.0.0.2") as (denied, requested):
+        references = [{"$ref": f"file://{tmp_path}/file.json"}, {"$ref": f"http://{denied}/token"}]
+        archive = chart_archive(more={"values.schema.json": json.dumps({"allOf": references})})
+        charts.apply(
+            chart("moved", chart=f"http://{repository}/moved?http://{denied}/charts/1.9.0.tgz"),
+            chart("schema", chartContent=base64.b64encode(archive).decode()),
+        )
+        charts.wait_for("moved", "127.0.0.2 is a loopback address")
+        charts.wait_for("schema", "is deployed")
+    assert not requested
+
+
+def test_a_chart_has_only_the_permissions_of_its_writer_and_its_account(charts: Charts) -> None:
+    kubectl = charts.server.kubectl
+    kubectl("create", "serviceaccount", "weak")
+    write = ("--verb=create,delete", "--resource=helmcharts,helmchartconfigs")
+    kubectl("create", "role", "charts", *write)
+    use = ("--verb=create", "--resource=serviceaccounts/token", "--resource-name=weak")
+    kubectl("create", "role", "weak", *use)
+    for role in ("charts", "weak"):
+        kubectl("create", "rolebinding", role, f"--role={role}", "--user=ada")
+
+    def create(obj: dict[str, Any], *, is_ok: bool = False) -> str:
+        return kubectl("create", "--as=ada", "-f", "-", given=json.dumps(obj), is_ok=is_ok)
+
+    own = chart("own", "default", serviceAccountName="weak")
+    assert "serviceaccounts/token" in create(chart("own", "default", serviceAccountName="strong"))
+    assert "secrets" in create(own | {"spec": own["spec"] | {"valuesSecrets": [{"name": "x"}]}})
+    assert "serviceaccounts/token" in create(own | {"kind": "HelmChartConfig", "spec": {}})
+    charts.apply(chart("other", "default"))
+    assert "serviceaccounts/token" in kubectl("delete", "--as=ada", "hc/other", is_ok=False)
+    create(own, is_ok=True)
+    assert "system:serviceaccount:default:weak" in charts.wait_for("own", "forbidden", "default")
+
+
+def test_a_release_that_a_crash_left_pending_recovers(charts: Charts) -> None:
+    charts.apply(chart("slow", values={"hang": True}))
+    wait_until(lambda: charts.get("job", "slow"), "Helm waits for its hook")
+    charts.apply(chart("slow", values={"hang": False}))
+    charts.server.kill()
+    charts.server.ensure_started()
+    charts.wait_for("slow", "deployed as revision 2")
+    interrupted = charts.get("secret", "sh.helm.release.v1.slow.v1")
+    assert interrupted["metadata"]["labels"]["status"] != "pending-install"
+    assert charts.get("helmchart", "first")["status"]["revision"] == 1, "nothing else ran again"
