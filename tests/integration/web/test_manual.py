@@ -35,7 +35,7 @@ ANSWERS = {
     "back up and restore": "backup",
     "upgrade": "upgrade",
     "give a colleague access": "access#on-an-installed-server",
-    "expose an app with HTTPS": "addons#https-for-an-application",
+    "expose an app with HTTPS": "https",
     "run a job every night": "schedules",
     "why is my pod pending": "orchestrator-troubleshooting#a-pod-is-pending-or-keeps-crashing",
     "move from k3s": "from-kubernetes",
