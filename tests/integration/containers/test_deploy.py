@@ -126,6 +126,13 @@ def test_services_start_in_order_and_reach_each_other_by_name(tmp_path: Path) ->
         assert "ready" in shop.cli("apps", "list").stdout
         assert "root:x:0" in shop.cli("apps", "logs", "shop", "migrate").stdout
 
+        broken = COMPOSE.replace("sleep 1 && echo migrated", "echo no table && exit 4; echo")
+        (tmp_path / "shop/compose.yaml").write_text(broken)
+        failed = shop.deploy("VERSION=two")
+        assert "migrate failed" in failed.stderr
+        assert "  no table\n" in failed.stderr
+        assert shop.page() == "hello one $(HOME)"
+
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
