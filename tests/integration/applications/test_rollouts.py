@@ -56,12 +56,12 @@ services:
   seed:
     image: seed:1
     restart: on-failure:2
-    volumes: ["d:/a", "d:/b:ro"]
+    volumes: ["data:/a", "data:/b:ro"]
     deploy: {mode: replicated-job}
-volumes: {d: {labels: {backup: "yes"}}}
+volumes: {data: {labels: {backup: "yes"}}}
 configs: {inline: {content: "a=1"}}
 secrets: {token: {environment: TOKEN}}
-x-decube: {domains: ["web:81=a.example.com"], volumes: {d: {size: 5Gi}}}
+x-decube: {domains: ["web:81=a.example.com"], volumes: {data: {size: 5Gi}}}
 """
 
 
