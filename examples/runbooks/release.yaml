@@ -16,10 +16,9 @@ name: release
 service_account: release
 max_running: 1
 timeout_seconds: 1800
-env_vars:
-  args:
-    - {name: app, required: true, choices_from: {kind: deployments}}
-    - {name: image, required: true, pattern: '[a-z0-9][A-Za-z0-9_./:@-]*'}
+env_vars: {args: [
+  {name: app, required: true, choices_from: {kind: deployments}},
+  {name: image, required: true, pattern: '[a-z0-9][A-Za-z0-9_./:@-]*'}]}
 steps:
   - name: inspect
     outputs: [OLD]  # CONTAINER=IMAGE
@@ -36,4 +35,5 @@ steps:
     needs: [deploy]
     when: failure
     inputs: [{step: inspect, value: OLD}]
-    command: [sh, -ec, 'kubectl set image "deploy/$app" "$OLD"; kubectl rollout status "deploy/$app"']
+    command: [sh, -ec, 'kubectl set image "deploy/$app" "$OLD"; kubectl wait "deploy/$app" --timeout=10m
+      --for=condition=Progressing; kubectl rollout status "deploy/$app"']  # which would report the old failure

@@ -110,7 +110,9 @@ async function readEntries(path, known, signal) {
 
 /** @param {{run: any}} props the run of a job that has made a change */
 function ActingRun({ run }) {
-  const address = run.workflow ? to(["runs", run.workflow], { step: run.step }) : to(["runs", run.id]);
+  const address = run.workflow
+    ? to(["runs", run.workflow], { step: run.step })
+    : to(["runs", run.id]);
   const approvers = run.approvers ? `, approved by ${run.approvers.join(", ")}` : "";
   return html`<span>in <a href=${address}>run ${run.workflow ?? run.id} of ${escaped(run.job)}</a>${escaped(`, requested by ${run.requester}${approvers}`)}</span>`;
 }
