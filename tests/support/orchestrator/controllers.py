@@ -59,7 +59,7 @@ def new_aggregator(caches: WatchCacheManager, tunnels: PodTunnelDialer | None = 
 
 
 def all_controllers(
-    caches: WatchCacheManager, aggregator: Aggregator | None = None
+    caches: WatchCacheManager, aggregator: Aggregator | None = None, pool: tuple[str, ...] = ()
 ) -> list[AnyController]:
     """Return all controllers of a server that has no address and no usage reports."""
     config = ControllerConfig(
@@ -67,6 +67,7 @@ def all_controllers(
         token_key=shared_token_key(),
         user_certificates=UserCertificateSigner(derive_cluster_ca(_SECRET).signer),
         api_servers=tuple,
+        load_balancer_pool=pool,
         ingress_identity=IngressIdentity(_SECRET),
         usage=ResourceUsageCache(SystemClock()),
         aggregator=aggregator or new_aggregator(caches),

@@ -33,11 +33,12 @@ def defined_controllers() -> set[type]:
 async def test_each_controller_is_listed_once_under_its_own_name() -> None:
     """The name came from the kind, so four controllers were `persistentvolume-controller`."""
     async with embedded() as store:
-        listed = all_controllers(WatchCacheManager(store))
+        by_default = all_controllers(WatchCacheManager(store))
+        listed = all_controllers(WatchCacheManager(store), pool=("192.0.2.1",))
     assert {type(controller) for controller in listed} == defined_controllers()
     assert len({controller.name for controller in listed}) == len(listed)
     optional = (
-        controller for controller in listed if type(controller) not in vars(api_server).values()
+        controller for controller in by_default if type(controller) not in vars(api_server).values()
     )
     assert controller_names() == sorted(controller.name for controller in optional)
     for controller in listed:
@@ -59,5 +60,6 @@ def test_only_the_part_starts_controllers() -> None:
 
     runner = "controllers/runtime/runner.py"
     assert users_of("ReconcileLoop") == {runner}
-    assert users_of("run_controller") == {runner}
+    # The kinds of charts exist only while their add-on is enabled.
+    assert users_of("run_controller") == {runner, "orchestrator/charts/activation.py"}
     assert users_of("controller_task_factories") == {runner, "orchestrator/part.py"}
