@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import zlib
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
@@ -10,7 +11,8 @@ import pytest
 from tests.support.orchestrator.image_archives import image_config
 from tests.support.store.backends import embedded
 
-from decube.images.server.directory import digest_of
+from decube.agent.host_stats import _EVICTION_THRESHOLD
+from decube.images.server.directory import ImageDirectory, digest_of
 from decube.images.server.maintenance import ImageMaintenance
 from decube.images.server.service import ImageCluster, ImageLimits, ImageService, Namespace
 from decube.images.types import PushRequest
@@ -119,3 +121,21 @@ async def test_an_upload_continues_where_the_server_is(server: Server) -> None:
     with pytest.raises(Invalid, match="more than 2 bytes"):
         await upload(2, bytes(1 << 20))
     assert await upload(2, b"cd") == 4
+
+
+async def test_only_its_own_abandoned_files_are_deleted(server: Server, tmp_path: Path) -> None:
+    await server.service.upload(SHOP, digest_of(b"abcd"), 0, 4, zlib.compress(b"ab"))
+    archive = tmp_path / "images/saved/web.tar"
+    archive.parent.mkdir()
+    archive.write_bytes(b"an operator's")
+    await server.maintenance.synchronize()
+    assert archive.exists()
+    assert server.service.directory.files() == {}
+
+
+def test_images_never_take_the_space_whose_lack_evicts_pods(tmp_path: Path) -> None:
+    disk, (fraction, bytes_max) = shutil.disk_usage(tmp_path), _EVICTION_THRESHOLD
+    with pytest.raises(Unavailable, match="no room"):
+        ImageDirectory(tmp_path).require_room(
+            disk.free - int(min(disk.total * fraction, bytes_max))
+        )

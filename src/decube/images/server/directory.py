@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import re
 import shutil
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Final
@@ -30,6 +31,9 @@ FOLDER: Final = "images"
 UPLOAD, COPY, RECORD = ".upload", ".copy", ".json"
 _FREE_BYTES_MIN: Final = 1 << 30
 """The store is usually on the same disk."""
+_EVICTION_FRACTION, _EVICTION_BYTES_MAX = 0.10, 10 << 30
+"""With less free space, an agent on the same disk evicts the pods of all namespaces."""
+_OWN_FILE: Final = re.compile(r"[0-9a-f]{64}(\..+)?")
 
 
 def blob_key(uid: str, digest: str) -> str:
@@ -73,22 +77,28 @@ class ImageDirectory:
         return self.size_of(uid, digest)
 
     def files(self, uid: str = "*") -> dict[str, os.stat_result]:
-        """Return the files of a namespace or of all, by their path below the data directory."""
+        """Return the files of a namespace or of all, by their path below the data directory.
+
+        Files with other names are an operator's, and are neither counted nor deleted.
+        """
         found = {}
         with _translate_errors():
             for file in (self._data / FOLDER).glob(f"{uid}/*"):
+                if not _OWN_FILE.fullmatch(file.name):
+                    continue
                 with suppress(FileNotFoundError):
                     found[f"{FOLDER}/{file.parent.name}/{file.name}"] = file.stat()
         return found
 
     def require_room(self, size_bytes: int) -> None:
-        """Raise unless the disk has room for this much, and then still for the store."""
+        """Raise unless the disk has room for this much, and then still for the store and pods."""
         with _translate_errors():
-            free_bytes = shutil.disk_usage(self._data).free
-        if free_bytes < size_bytes + _FREE_BYTES_MIN:
+            disk = shutil.disk_usage(self._data)
+        kept_bytes = _FREE_BYTES_MIN + min(disk.total * _EVICTION_FRACTION, _EVICTION_BYTES_MAX)
+        if disk.free < size_bytes + kept_bytes:
             raise Unavailable(
                 f"the server's disk has no room for {size_bytes} more bytes of images: it keeps "
-                "1 GiB free for the store"
+                f"{kept_bytes / (1 << 30):.1f} GiB free for the store and for pods"
             )
 
     def append(self, uid: str, digest: str, suffix: str, chunk: bytes) -> None:
