@@ -21,10 +21,11 @@ from decube.kube.kinds import (
     VOLUME_ATTACHMENTS,
 )
 from decube.kube.local_volumes import NODE_LABEL
+from decube.kube.metadata import annotations_of
 from decube.kube.namespaces import NODE_LEASE_NAMESPACE
 from decube.kube.node_users import node_name_of_user
 from decube.kube.pod_tunnel import TUNNEL_CONFIG_MAP
-from decube.kube.pods import objects_referenced_by_pod
+from decube.kube.pods import MIRROR_ANNOTATION, objects_referenced_by_pod
 from decube.kube.usage.kinds import NODE_REPORTS
 from decube.kube.volumes import is_volume_bound_to_claim
 
@@ -228,12 +229,16 @@ def _references_of_cached_pod(entry: Entry[IndexedObjectFields]) -> tuple[_Refer
     """Index a pod, because a changed role reauthorizes the watch of each ConfigMap and Secret."""
     content = entry.row.value
     pod = msgspec.json.decode(content)
+    references = tuple(objects_referenced_by_pod(pod))
+    # A node writes mirror pods and each pod's status itself, so these grant it no image.
+    if not find_references(content) or MIRROR_ANNOTATION in annotations_of(pod):
+        return references
     images = (
         ("images.decube", namespace, digest)
-        for namespace, digest in find_references(content)
+        for namespace, digest in find_references(msgspec.json.encode(pod["spec"]))
         if namespace == pod["metadata"]["namespace"]
     )
-    return (*objects_referenced_by_pod(pod), *images)
+    return (*references, *images)
 
 
 def _is_node_scoped_list_or_watch(

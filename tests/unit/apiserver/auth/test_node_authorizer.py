@@ -7,6 +7,7 @@ from tests.support.orchestrator.controllers import cluster
 
 from decube.access.users import User
 from decube.apiserver.auth.node_authorizer import NodeAuthorizer
+from decube.apiserver.handlers.images import _IMAGES
 from decube.apiserver.http.request_info import ResourceRequest
 from decube.kube.kinds import (
     NODES,
@@ -16,6 +17,7 @@ from decube.kube.kinds import (
     VOLUME_ATTACHMENTS,
     built_in_kind,
 )
+from decube.kube.pods import MIRROR_ANNOTATION
 
 SECRETS = built_in_kind("v1", "Secret")
 COMMON = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
@@ -102,3 +104,25 @@ async def test_other_pods_of_the_node_add_no_work() -> None:
 
         few = await calls_after(range(2))
         assert await calls_after(range(2, 40)) < 1.1 * few
+
+
+async def test_only_the_spec_of_a_pod_that_is_no_mirror_grants_an_image() -> None:
+    """A node can create a mirror pod in any namespace."""
+    async with cluster() as running:
+        await running.create(NODES, {"metadata": {"name": "a", "namespace": ""}})
+        mirrored, noted, used = digests = [f"sha256:{digit * 64}" for digit in "123"]
+        prefix = "decube.internal/default/web@"
+        for name, digest, annotations in (
+            ("mirror", mirrored, {MIRROR_ANNOTATION: "hash"}),
+            ("web", used, {"note": prefix + noted}),
+        ):
+            spec = {"nodeName": "a", "containers": [{"name": "main", "image": prefix + digest}]}
+            metadata = {"name": name, "annotations": annotations}
+            await running.create(PODS, {"metadata": metadata, "spec": spec})
+        access = NodeAuthorizer(running.caches)
+
+        def allows(digest: str) -> bool:
+            return access.allows(agent("a"), ResourceRequest(_IMAGES, "get", "default", digest), {})
+
+        await running.until(lambda: allows(used), "its pod's image is allowed")
+        assert list(filter(allows, digests)) == [used]
