@@ -55,6 +55,8 @@ class Storage:
         """Those that get the image's files while they are empty."""
         self.objects: list[Object] = []
         self.claims: set[str] = set()
+        self.origins: set[tuple[str, str]] = set()
+        """Each claim with the volume's name in Docker, or the directory, that it stands for."""
         self._project, self._service, self._options = project, service, options
         self._local_paths, self._findings = local_paths, findings
         self._contents: dict[str, bytes] = {}
@@ -117,6 +119,8 @@ class Storage:
             is_default = definition.get("name") in (None, f"{self._project.model['name']}_{source}")
             claim = object_name(source) if is_default else claim
             self._create_claim(claim, source, definition.get("labels"))
+        prefix = "" if definition.get("external") else f"{self._project.model['name']}_"
+        self.origins.add((claim, definition.get("name") or prefix + source))
         added = self._mount_claim(claim, mount, subPath=details.get("subpath"))
         if not details.get("nocopy") and not details.get("subpath"):
             self.mounts_to_fill.append(added)
@@ -168,6 +172,7 @@ class Storage:
             self._findings.warn(
                 key, f"{shown} has no files here, so it becomes the empty volume {claim}"
             )
+            self.origins.add((claim, shown))
             self._create_claim(claim, claim)
             self._mount_claim(claim, mount)
 

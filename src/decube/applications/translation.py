@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from decube.applications.identity import Accounts, translate_identity
 from decube.applications.keys import check_keys
-from decube.applications.names import RESOURCES, TEMPLATE_ANNOTATION, object_name, reference_of
+from decube.applications.names import RESOURCES, TEMPLATE_ANNOTATION, reference_of
 from decube.applications.network import resolve_domains, translate_network
 from decube.applications.storage import Storage
 from decube.applications.workloads import Workload, translate_workload
@@ -74,7 +74,7 @@ def translate(inputs: Inputs, findings: Findings) -> list[Object]:
         )
         objects += [*storages[key].objects, *translate_workload(workload, findings)]
         hashes[key] = objects[-1]["metadata"]["annotations"][TEMPLATE_ANNOTATION]
-    _check_claim_names(project, findings)
+    _check_claim_names(storages, findings)
     unique = _without_duplicates(objects, findings)
     findings.require_no_errors()
     return sorted(unique, key=lambda obj: list(RESOURCES).index(obj["kind"]))
@@ -112,11 +112,15 @@ def _volume_groups(storages: Mapping[str, Storage]) -> dict[str, str]:
     return {key: min(claims) for members, claims in groups if len(members) > 1 for key in members}
 
 
-def _check_claim_names(project: Project, findings: Findings) -> None:
+def _check_claim_names(storages: Mapping[str, Storage], findings: Findings) -> None:
     seen: dict[str, str] = {}
-    for name in project.model.get("volumes") or ():
-        if (other := seen.setdefault(object_name(name), name)) != name:
-            findings.error(f"volumes.{name}", f"it would share its claim with {other}: rename one")
+    for claim, origin in sorted(
+        {pair for storage in storages.values() for pair in storage.origins}
+    ):
+        if (other := seen.setdefault(claim, origin)) != origin:
+            findings.error(
+                "volumes", f"{other} and {origin} would share the claim {claim}: rename one"
+            )
 
 
 def _without_duplicates(objects: list[Object], findings: Findings) -> list[Object]:

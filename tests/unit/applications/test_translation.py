@@ -161,3 +161,17 @@ def test_directories_of_the_kernel_are_those_of_the_node() -> None:
 def test_two_services_cannot_share_a_name() -> None:
     with pytest.raises(Invalid, match="need the name deployment/my-db"):
         run({"my_db": {"command": ["a"]}, "my-db": {}})
+
+
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [
+        (bind(Path("/absent/db/data")), bind(Path("/absent/db-data"))),
+        (bind(Path("/absent/数据")), bind(Path("/absent/日志"))),
+        ({"volumes": [DATA]}, {"volumes": [DATA | {"source": "Data"}]}),
+        ({"volumes": [DATA]}, {"volumes": [DATA | {"source": "named"}]}),
+    ],
+)
+def test_different_volumes_never_share_a_claim(first: Json, second: Json) -> None:
+    with pytest.raises(Invalid, match="would share the claim"):
+        run({"a": first, "b": second}, volumes={"data": {}, "Data": {}, "named": {"name": "data"}})
