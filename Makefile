@@ -397,11 +397,11 @@ tools/peers/bin/envtest-start: $(wildcard tools/peers/controller_runtime/*)
 	    sigs.k8s.io/controller-runtime/pkg/{cache,client,controller/controllerutil,envtest} && \
 	  go build -ldflags="-s -w" -o ../bin/envtest-start . && touch ../bin/envtest-start; fi
 
-# Nodes and clients on client-go, for `make bench` and `make test-slow` only.
 # The loader of Compose files that a release ships.
 tools/peers/bin/decube-compose: $(wildcard tools/dist/go/compose/*)
 	cd tools/dist/go/compose && go build -ldflags="-s -w" -o $(CURDIR)/$@ . && touch $(CURDIR)/$@
 
+# Nodes and clients on client-go, for `make bench` and `make test-slow` only.
 tools/peers/bin/kubesim: $(wildcard tools/peers/kubesim/*)
 	@if ! command -v go >/dev/null; then \
 	  echo "peers: go is not installed, so the orchestrator is not measured with client-go"; \
@@ -430,13 +430,13 @@ tools/peers/bin/critest: tools/peers/critest/go.mod tools/peers/critest/go.sum
 	else cd tools/peers/critest && mkdir -p ../bin && \
 	  go test -c -vet=off -ldflags="-s -w" -o ../bin/critest sigs.k8s.io/cri-tools/cmd/critest; fi
 
-# The conformance suite of HTTP/2, for `make test-slow` only.
 # An ACME CA for tests, and its name server.
 tools/peers/bin/pebble: tools/peers/pebble/go.mod tools/peers/pebble/go.sum
 	@if ! command -v go >/dev/null; then \
 	  echo "peers: go is not installed, so tests of ACME will be skipped"; \
 	else cd tools/peers/pebble && go build -o ../bin/ tool && touch ../bin/pebble; fi
 
+# The conformance suite of HTTP/2, for `make test-slow` only.
 tools/peers/bin/h2spec: tools/peers/h2spec/go.mod tools/peers/h2spec/go.sum
 	@if ! command -v go >/dev/null; then \
 	  echo "peers: go is not installed, so h2spec will be skipped"; \
