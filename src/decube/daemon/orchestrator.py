@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import os
+import shutil
 import signal
 import sys
 from contextlib import suppress
@@ -90,6 +91,7 @@ class Orchestrator:
         settings = node.settings.orchestrator
         self._node, self._networks, self._directory = node, networks, data_directory
         self._agent: asyncio.Task[None] | None = None
+        self._helm_directory = data_directory.absolute() / "helm-runs"
         node_heartbeat_config = _read_mube_nodes()
         self._address = settings.address
         self._host, self._port = self._advertised_host(self._address), 0
@@ -119,7 +121,7 @@ class Orchestrator:
                 node_grace_s=settings.node_timeout.seconds,
                 pod_tunnel=settings.pod_tunnel,
                 networks=networks,
-                options=_control_plane_options(node.settings),
+                options=_control_plane_options(node.settings, self._helm_directory),
                 is_store_remote=lambda: not is_embedded or access.is_standby(),
             )
         except Invalid as error:
@@ -246,6 +248,8 @@ class Orchestrator:
         bound = await self._listener.start()
         metrics.add("kubernetes", self._listener)
         self._port = bound.port
+        # A crash leaves Helm's token behind. No new Helm runs before the address is published.
+        shutil.rmtree(self._helm_directory, ignore_errors=True)
         _warn_if_pods_lack_ipv6(self._current_host, self._networks)
         self._publish_addresses(self._current_host)
         self.certificates.write_kubeconfig(str(Address(self._address.host, bound.port).reachable))
@@ -265,7 +269,7 @@ class Orchestrator:
         self._peer_files.close()
 
 
-def _control_plane_options(settings: Settings) -> ControlPlaneOptions:
+def _control_plane_options(settings: Settings, helm_directory: Path) -> ControlPlaneOptions:
     return ControlPlaneOptions(
         terminal_pods_max=settings.orchestrator.terminal_pods_max,
         reserved=reserved_addresses_of_server(settings).fields,
@@ -273,6 +277,7 @@ def _control_plane_options(settings: Settings) -> ControlPlaneOptions:
             settings.orchestrator.virtual_address, settings.orchestrator.load_balancer_pool
         ),
         charts=ChartOptions(
+            directory=helm_directory,
             allowed_networks=settings.orchestrator.chart_allowed_networks,
             use_proxy=settings.orchestrator.chart_use_proxy,
         ),

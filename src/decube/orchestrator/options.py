@@ -10,6 +10,7 @@ from decube.model.virtual_addresses import VirtualAddressConfig
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
+    from pathlib import Path
 
     from decube.apiserver.identity.token_key import TokenSigningKey
     from decube.model.reserved_addresses import ReservedAddressFields
@@ -21,8 +22,10 @@ SCHEDULER: Final = "scheduler"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ChartOptions:
-    """How the leader downloads Helm charts."""
+    """How the leader downloads Helm charts, and where it runs Helm."""
 
+    directory: Path
+    """The absolute parent of Helm's temporary homes, which have tokens and secret values."""
     allowed_networks: tuple[str, ...] = ()
     use_proxy: bool = False
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 import pytest
 import yaml
@@ -13,6 +14,9 @@ from decube.orchestrator.charts.helm import set_arguments
 from decube.orchestrator.charts.inputs import ChartInputs
 from decube.orchestrator.charts.repositories import choose_version, read_index_entries
 from decube.orchestrator.options import ChartOptions
+
+if TYPE_CHECKING:
+    from pathlib import Path
 
 INDEX = b"""
 entries:
@@ -53,10 +57,12 @@ def test_set_keeps_strings_as_strings() -> None:
 
 @pytest.mark.parametrize("chart_use_proxy", [False, True])
 async def test_the_proxy_is_used_only_on_request(
-    monkeypatch: pytest.MonkeyPatch, *, chart_use_proxy: bool
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, *, chart_use_proxy: bool
 ) -> None:
     """`0.0.0.0` leads to this machine, but unlike loopback it does not bypass a proxy."""
-    options = ChartOptions(allowed_networks=("0.0.0.0/32",), use_proxy=chart_use_proxy)
+    options = ChartOptions(
+        directory=tmp_path, allowed_networks=("0.0.0.0/32",), use_proxy=chart_use_proxy
+    )
     with chart_repository() as (address, requested):
         for name, value in (("http_proxy", f"http://{address}"), ("no_proxy", "none.test")):
             monkeypatch.setenv(name, value)

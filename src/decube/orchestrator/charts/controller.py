@@ -248,6 +248,7 @@ class HelmChartController(CustomQueueController[ObjectKey]):
             server=f"https://{Address(*self._config.servers.own)}",
             ca_pem=self._config.identity.ca_pem,
             token=key.sign(claims),
+            directory=self._config.options.directory,
         )
 
 

@@ -82,7 +82,8 @@ async def _run(release: Release, arguments: list[str], files: dict[str, bytes]) 
         message = "the leading server has no program helm: put Helm 4 on the PATH of each server"
         raise ChartFailure("HelmMissing", message)
     try:
-        with tempfile.TemporaryDirectory(prefix="decube-helm-") as home:
+        await asyncio.to_thread(release.directory.mkdir, mode=0o700, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=release.directory) as home:
             for name, content in (files | {"kubeconfig": _kubeconfig(release)}).items():
                 await asyncio.to_thread(Path(home, name).write_bytes, content)
             command = [program, *arguments, f"--namespace={release.namespace}"]

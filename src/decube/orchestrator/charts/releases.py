@@ -21,6 +21,8 @@ from decube.kit.http.outgoing import Dialer, send_request
 from decube.orchestrator.charts.failure import ChartFailure
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from decube.kube.metadata import Object
 
 _RESPONSE_BYTES_MAX: Final = 8 * 2**20
@@ -54,6 +56,8 @@ class Release:
     server: str
     ca_pem: str
     token: str = field(repr=False)
+    directory: Path
+    """Where its Helm gets a temporary home."""
 
     async def last_revision(self) -> Revision | None:
         """Return the newest revision, None if the release does not exist."""
