@@ -101,7 +101,6 @@ def charts(tmp_path_factory: pytest.TempPathFactory, repository: str) -> Iterato
         tmp_path_factory.mktemp("server"),
         DECUBE_ORCHESTRATOR_MANIFESTS_DIR=str(manifests),
         DECUBE_ORCHESTRATOR_CHART_ALLOWED_NETWORKS="127.0.0.1/32",
-        TMPDIR=str(tmp_path_factory.mktemp("helm")),
         PATH=f"{Path(require('helm')).parent}:{os.environ['PATH']}",
     ) as server:
         server.ensure_started()
@@ -190,7 +189,10 @@ def test_a_chart_has_only_the_permissions_of_its_writer_and_its_account(charts: 
     assert "serviceaccounts/token" in create(chart("own", "default", serviceAccountName="strong"))
     assert "secrets" in create(own | {"spec": own["spec"] | {"valuesSecrets": [{"name": "x"}]}})
     assert "serviceaccounts/token" in create(own | {"kind": "HelmChartConfig", "spec": {}})
-    charts.apply(chart("other", "default"))
+    config = {"kind": "HelmChartConfig", "spec": {"valuesSecrets": [{"name": "x"}]}}
+    configured = chart("configured", "default", serviceAccountName="weak")
+    charts.apply(chart("other", "default"), configured | config)
+    assert "secrets" in create(configured)
     assert "serviceaccounts/token" in kubectl("delete", "--as=ada", "hc/other", is_ok=False)
     create(own, is_ok=True)
     assert "system:serviceaccount:default:weak" in charts.wait_for("own", "forbidden", "default")
@@ -201,7 +203,10 @@ def test_a_release_that_a_crash_left_pending_recovers(charts: Charts) -> None:
     wait_until(lambda: charts.get("job", "slow"), "Helm waits for its hook")
     charts.apply(chart("slow", values={"hang": False}))
     charts.server.kill()
+    left = list((charts.server.directory / "data").glob("helm-runs/*/kubeconfig"))
+    assert left
     charts.server.ensure_started()
+    assert not any(file.parent.exists() for file in left), "Helm's token is removed"
     charts.wait_for("slow", "deployed as revision 2")
     interrupted = charts.get("secret", "sh.helm.release.v1.slow.v1")
     assert interrupted["metadata"]["labels"]["status"] != "pending-install"

@@ -1,8 +1,8 @@
 """Admission of HelmCharts: nobody gains permissions by letting Helm act for them.
 
 A chart can do all that its ServiceAccount can, and copy the Secrets that it gets as values. So its
-writer needs what yields the same directly. A HelmChartConfig changes a chart that may not exist
-yet, so its writer needs that for the whole namespace.
+writer needs what yields the same directly, also for the Secrets of its HelmChartConfig. That
+changes a chart that may not exist yet, so its writer needs the same for the whole namespace.
 """
 
 from __future__ import annotations
@@ -45,7 +45,8 @@ async def validate_chart_writer(
     spec: Object = (attributes.new or attributes.old or {}).get("spec", {})
     if attributes.kind.kind == "HelmChart":
         account = account_of(spec)
-        read = referenced_objects(spec) if attributes.new else []
+        specs = (spec, await _spec_of_config(attributes, listers)) if attributes.new else ()
+        read = [named for source in specs for named in referenced_objects(source)]
     else:
         account, read = "", [("secrets", "")]
     needed = [Attributes(_USE_ACCOUNT, namespace, account)]
@@ -61,3 +62,11 @@ async def validate_chart_writer(
             raise forbidden(attributes.kind, attributes.name, reason) from None
     if attributes.new:
         options.add_warnings(notes_on_ignored_fields(spec))
+
+
+async def _spec_of_config(attributes: AdmissionAttributes, listers: ObjectLister) -> Object:
+    """Return the spec of the HelmChartConfig that applies to a chart, empty without one."""
+    if (kind := listers.find_kind(attributes.kind.api_version, "HelmChartConfig")) is None:
+        return {}
+    config = await listers.get_from_store(kind, attributes.namespace, attributes.name)
+    return dict(config["spec"]) if config else {}
