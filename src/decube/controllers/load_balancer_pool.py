@@ -27,6 +27,7 @@ from decube.kube.conditions import find_condition
 from decube.kube.kinds import NODES, SERVICES
 from decube.kube.metadata import key_of
 from decube.kube.networks import (
+    is_served_by_nodes,
     load_balancer_vips_of,
     pool_families_of,
     service_creation_order,
@@ -59,7 +60,9 @@ def _claimed_ips(cached: CachedObject[Service]) -> set[str]:
 
 
 def _requested_ip(service: Service) -> str:
-    text = service["spec"].get("loadBalancerIP") or ""
+    """Other types request nothing: they count towards no quota of load balancers."""
+    spec = service["spec"]
+    text = (spec.get("loadBalancerIP") or "") if is_served_by_nodes(spec) else ""
     return canonical_ip_or_empty(text) or text
 
 

@@ -112,6 +112,22 @@ def test_an_older_service_cannot_add_the_port_of_another_namespace(server: Orche
     create(server, service("waiting", 443, type=lb))
 
 
+def test_leaving_the_pool_takes_no_port_of_another_namespace(tmp_path: Path) -> None:
+    with Orchestrator(tmp_path, DECUBE_ORCHESTRATOR_LOAD_BALANCER_POOL=VIP) as server:
+        server.ensure_started()
+        create(server, service("early", 443, type="LoadBalancer"))
+        wait_until(lambda: VIP in server.kubectl("get", "service", "early"), "it has an address")
+        on_nodes = {"annotations": {"decube.io/load-balancer": "nodes"}}
+        web = json.loads(service("web", 443, type="LoadBalancer"))
+        web["metadata"] |= on_nodes | {"namespace": "kube-system"}
+        create(server, json.dumps(web))
+        refusal = patch(server, "early", {"metadata": on_nodes}, is_ok=False)
+        assert "port 443/TCP belongs to the Service kube-system/web" in refusal
+        patch(server, "early", {"metadata": {"labels": {"stays": "writable"}}})
+        moved = {"ports": [{"port": 443, "$patch": "delete"}, {"name": "b", "port": 444}]}
+        patch(server, "early", {"metadata": on_nodes, "spec": moved})
+
+
 def ingress(ip: str) -> dict[str, Any]:
     return {"status": {"loadBalancer": {"ingress": [{"ip": ip}]}}}
 

@@ -58,6 +58,7 @@ def outcome(item: Json, *others: Json, pool: tuple[str, ...] = POOL) -> list[str
         (service("b", ipFamilies=["IPv6", "IPv4"]), [], [V6, A, "Allocated"]),
         (service("b"), [service("c", A)], [B, "Allocated"]),
         (service("b"), [service("c", loadBalancerIP=A)], [B, "Allocated"]),
+        (service("b"), [service("c", type="ClusterIP", loadBalancerIP=A)], [A, "Allocated"]),
         (service("b"), [service("c", type="ClusterIP", externalIPs=[A])], [B, "Allocated"]),
         (service("b"), [service("a", A), service("c", B)], ["PoolExhausted"]),
         (service("b", A, loadBalancerIP=B), [], [B, "Allocated"]),

@@ -5,7 +5,7 @@ reserved one, and an address of one's own choice needs a permission for the whol
 (CVE-2020-8554). Only what a write adds is checked: a stored Service stays writable.
 
 A port of the nodes goes to the oldest Service that has it, so an update must not add one that a
-younger Service of another namespace is using.
+younger Service of another namespace is using. Leaving the pool of addresses adds all its ports.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 from decube.access.permissions import Attributes, Permission, denial_message
 from decube.kit.errors import Denied, Unauthenticated
 from decube.kit.net.addresses import Address
-from decube.kit.net.ip_families import IPV4
+from decube.kit.net.ip_families import IPV4, IPV6
 from decube.kube.errors import forbidden
 from decube.kube.kinds import SERVICES
 from decube.kube.metadata import key_of, namespace_of
@@ -24,6 +24,7 @@ from decube.kube.networks import (
     is_exposed_service,
     is_served_by_nodes,
     load_balancer_vips_of,
+    pool_families_of,
     service_creation_order,
     uses_address_pool,
 )
@@ -90,7 +91,8 @@ async def _validate_added_ports_of_machines(
     service, old = cast("Service | None", attributes.new), cast("Service | None", attributes.old)
     if service is None or old is None:
         return
-    claims = _ports_of_machines_by_family(service)
+    is_leaving_pool = not _pool_families(old) <= _pool_families(service)
+    claims = _ports_of_machines_by_family(service, is_leaving_pool=is_leaving_pool)
     if not (added := claims.keys() - _ports_of_machines_by_family(old)):
         return
     namespace, order = namespace_of(old), service_creation_order(old)
@@ -106,8 +108,15 @@ async def _validate_added_ports_of_machines(
             raise forbidden(attributes.kind, attributes.name, reason)
 
 
-def _ports_of_machines_by_family(service: Service) -> dict[tuple[str, str, int], str]:
-    spec, has_own_address = service["spec"], uses_address_pool(service)
+def _pool_families(service: Service) -> set[str]:
+    """Return the families in which it can stay in the pool. Its status alone would lag behind."""
+    return set(pool_families_of(service, (IPV4, IPV6)) if uses_address_pool(service) else ())
+
+
+def _ports_of_machines_by_family(
+    service: Service, *, is_leaving_pool: bool = False
+) -> dict[tuple[str, str, int], str]:
+    spec, has_own_address = service["spec"], _pool_families(service) and not is_leaving_pool
     return {
         (family, *port): field
         for port, field in _ports_of_machines(spec).items()
