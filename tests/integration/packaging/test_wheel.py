@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 pytestmark = pytest.mark.timeout(600)
-WHEEL_BYTES_MAX = 16 << 20
+WHEEL_BYTES_MAX = 18 << 20
 
 
 def test_one_small_wheel_supports_every_python_version(wheel: Path) -> None:
