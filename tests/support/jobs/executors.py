@@ -40,6 +40,7 @@ async def dispatching(
     running = asyncio.create_task(dispatcher.run())
     await dispatcher.runs.wait_until_loaded()
     await dispatcher.queue.limits.jobs.wait_until_loaded()
+    await dispatcher.queue.limits.quotas.cache.wait_until_loaded()
     try:
         yield dispatcher
     finally:
