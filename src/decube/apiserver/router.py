@@ -356,9 +356,7 @@ class Router:
         await self._flow_control.admit(request, user)
         from decube.apiserver.handlers import images  # noqa: PLC0415 - only with images
 
-        return await images.ImageHandler(service(), self.access, self._listers).handle(
-            user, request
-        )
+        return await images.ImageHandler(service, self.access, self._listers).handle(user, request)
 
     def _build_write_options(
         self, target: ResourceRequest, request: ApiRequest, user: User

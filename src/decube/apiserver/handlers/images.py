@@ -34,6 +34,8 @@ from decube.kube.kinds import NAMESPACES, ResourceKind
 from decube.serving.rest.transport.connection import abort_connection, is_disconnected
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from decube.access.users import User
     from decube.apiserver.auth.access_control import ApiServerAccessControl
     from decube.apiserver.http.request import ApiRequest
@@ -66,9 +68,13 @@ class ImageHandler:
     """Authorizes the requests for images, and passes them to the service."""
 
     def __init__(
-        self, service: ImageService, access: ApiServerAccessControl, listers: ObjectLister
+        self,
+        service: Callable[[], ImageService],
+        access: ApiServerAccessControl,
+        listers: ObjectLister,
     ) -> None:
         self._service = service
+        """Starts the service and its maintenance at the first call, so only after authorization."""
         self._access = access
         self._listers = listers
 
@@ -94,7 +100,7 @@ class ImageHandler:
     async def _handle_namespace(
         self, request: ApiRequest, target: ResourceRequest, path: re.Match[str]
     ) -> Response | HijackedResponse:
-        service, uid = self._service, await self._uid_of(target.namespace)
+        service, uid = self._service(), await self._uid_of(target.namespace)
         if not uid:
             raise not_found(NAMESPACES, target.namespace)
         namespace = Namespace(target.namespace, uid)
@@ -124,7 +130,7 @@ class ImageHandler:
         return json_response(await service.push(namespace, push))
 
     async def _handle_all_namespaces(self, verb: str) -> Response:
-        service = self._service
+        service = self._service()
         images = [image for image in await service.records.all() if not image.record.is_removed]
         uids = {await self._uid_of(name) for name in {image.record.namespace for image in images}}
         summaries = await service.list("", uids)
@@ -146,7 +152,7 @@ class ImageHandler:
             headers.append((b"content-length", b"%d" % size))
             await send({"type": "http.response.start", "status": 200, "headers": headers})
             try:
-                async with aclosing(self._service.copies.stream(uid, digest, size)) as chunks:
+                async with aclosing(self._service().copies.stream(uid, digest, size)) as chunks:
                     async for chunk in chunks:
                         await send({"type": "http.response.body", "body": chunk, "more_body": True})
                         if is_disconnected(scope):
