@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
+from decube.applications.project import EXTENSION
+
 if TYPE_CHECKING:
     from decube.applications.project import Findings, Model, Project
 
@@ -176,6 +178,8 @@ def check_keys(project: Project, findings: Findings) -> None:
 
 def _check(model: Model, parent: str, prefix: str, findings: Findings) -> None:
     for key, value in model.items():
+        if key == EXTENSION and parent not in ("", "services", "volumes"):
+            findings.error(prefix + key, "move it to a service, a volume or the top level")
         if key.startswith("x-") or value in (None, {}, []):
             continue
         rule, path, kind = rule_of(parent, key), prefix + key, f"{parent}.{key}".lstrip(".")

@@ -15,18 +15,21 @@ import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+import yaml
+
 from decube.applications.names import object_name
-from decube.applications.project import Project
+from decube.applications.project import EXTENSION, Project
 from decube.kit.errors import Invalid, NotFound, Unavailable, system_reason
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.applications.project import Findings
+    from decube.applications.project import Findings, Model
 
 _FILE_NAMES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 _DOCKERFILE_NAMES: Final = ("Dockerfile", "Containerfile")
 _TIMEOUT_S: Final = 60
+_SEPARATOR: Final = "\n---\n"
 _LOG_LINE: Final = re.compile(r'time="[^"]*" level=\w+ msg=("(?:[^"\\]|\\.)*"|\S+).*')
 _EXPOSE: Final = re.compile(
     r"^[ \t]*EXPOSE[ \t]+([0-9]{1,5})(?:/tcp)?(?!\S)", re.IGNORECASE | re.MULTILINE
@@ -51,7 +54,7 @@ def load_project(source: Source, directory: Path, findings: Findings) -> Project
     if source.files or has_file or os.environ.get("COMPOSE_FILE"):
         root = (directory / source.files[0]).parent if source.files else directory
         _check_env_files([directory / file for file in source.env_files] or [root / ".env"])
-        return Project(json.loads(_run_loader(source, directory, findings)), root.resolve())
+        return Project(_load_model(source, directory, findings), root.resolve())
     for name in _DOCKERFILE_NAMES:
         if (directory / name).is_file():
             return _project_of_dockerfile(directory / name, source, findings)
@@ -73,18 +76,39 @@ def _check_env_files(env_files: Sequence[Path]) -> None:
                 raise Invalid(f"the lines of {file} end with CR alone: save it with LF")
 
 
+def _load_model(source: Source, directory: Path, findings: Findings) -> Model:
+    """Return the loader's JSON. It lacks nested extensions, so ours come from its YAML."""
+    as_json, _, as_yaml = _run_loader(source, directory, findings).partition(_SEPARATOR)
+    model: Model = json.loads(as_json)
+    if f" {EXTENSION}:" in as_yaml:
+        _copy_extensions(yaml.safe_load(as_yaml), model)
+    return model
+
+
+def _copy_extensions(source: object, target: object) -> None:
+    if isinstance(source, list) and isinstance(target, list):
+        for pair in zip(source, target, strict=False):
+            _copy_extensions(*pair)
+    elif isinstance(source, dict) and isinstance(target, dict):
+        for key, value in source.items():
+            if key == EXTENSION:
+                target.setdefault(key, value)
+            else:
+                _copy_extensions(value, target.get(key))
+
+
 def _run_loader(source: Source, directory: Path, findings: Findings) -> str:
     options = [f"--file={file}" for file in source.files]
     options += [f"--env-file={file}" for file in source.env_files]
     options += [f"--profile={profile}" for profile in source.profiles]
     options += [f"--project-name={source.name}"] if source.name else []
     try:
-        done = _run(_loader_command(options), directory)
+        runs = [_run(command, directory) for command in _loader_commands(options)]
     except subprocess.TimeoutExpired as error:
         raise Unavailable(f"the Compose file was not loaded within {_TIMEOUT_S} s") from error
     except OSError as error:
         raise Unavailable(f"cannot start the loader of Compose: {system_reason(error)}") from error
-    others = []
+    done, others = next((run for run in runs if run.returncode != 0), runs[0]), []
     for line in filter(None, done.stderr.decode(errors="replace").splitlines()):
         if not (logged := _LOG_LINE.fullmatch(line)):
             others.append(line.strip())
@@ -97,18 +121,20 @@ def _run_loader(source: Source, directory: Path, findings: Findings) -> str:
     if re.search(rb"(?<!\\)\\ufffd", done.stdout):
         raise Invalid("a variable or a file of variables is not in UTF-8: save it as UTF-8")
     # The output is a Compose file again, in which each $ is doubled.
-    return done.stdout.decode().replace("$$", "$")
+    return _SEPARATOR.join(run.stdout.decode() for run in runs).replace("$$", "$")
 
 
-def _loader_command(options: list[str]) -> list[str]:
+def _loader_commands(options: list[str]) -> list[list[str]]:
+    """Return the commands that print a project as JSON and as YAML. Our loader prints both."""
     if own := shutil.which("decube-compose"):
-        return [own, *options]
+        return [[own, *options]]
     for program, *words in (("docker", "compose"), ("docker-compose",)):
         if path := shutil.which(program):
             version = _run([path, *words, "version", "--short"], Path.cwd())
             # Version 1 has no JSON, and predates the specification.
             if version.returncode == 0 and not version.stdout.startswith(b"1."):
-                return [path, *words, *options, "config", "--format=json"]
+                config = [path, *words, *options, "config"]
+                return [[*config, "--format=json"], [*config, "--format=yaml"]]
     raise NotFound(
         "reading a Compose file needs Docker Compose 2 or later, which is not installed",
         hint="install the package docker-compose-plugin or docker-compose (it needs no Docker "
@@ -130,7 +156,11 @@ def _run(command: list[str], directory: Path) -> subprocess.CompletedProcess[byt
 def _project_of_dockerfile(file: Path, source: Source, findings: Findings) -> Project:
     """Return a project with the service `web`, which publishes the first port of `EXPOSE`."""
     if source.profiles:
-        raise Invalid("--profile needs a Compose file", field="profile")
+        raise Invalid(
+            "--profile needs a Compose file",
+            field="profile",
+            hint="--no-profile forgets an earlier one",
+        )
     if source.env_files:
         raise Invalid("--env-file needs a Compose file, with `env_file`", field="env_file")
     try:

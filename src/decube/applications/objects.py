@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import secrets
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, cast
 
 from decube.applications.names import (
     APPLICATION_LABEL,
+    EXTERNAL_ANNOTATION,
     RESOURCES,
+    SALT_ANNOTATION,
+    WORKLOAD_KINDS,
     reference_of,
     selector_of,
 )
@@ -16,13 +20,14 @@ from decube.client.kubernetes.resource import Resource
 from decube.kit.errors import Conflict, DecubeError, Denied, NotFound
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Collection, Iterable, Sequence
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.resource import Object
 
 PODS: Final = Resource("v1", "pods")
 _NAMESPACES: Final = Resource("v1", "namespaces")
+_CLAIM: Final = "PersistentVolumeClaim"
 _APPLY: Final = "?fieldManager=decube-deploy&force=true&fieldValidation=Strict"
 
 
@@ -55,6 +60,24 @@ class Application:
         for kind in kinds:
             objects += (await self.api.list(RESOURCES[kind], query, self.namespace))[0]
         return {reference_of(obj): obj for obj in objects}
+
+    async def salt(self) -> str:
+        """Return the salt of its newest Secret, with which names stay the same, or a new one."""
+        salts = [
+            (metadata["creationTimestamp"], metadata["annotations"][SALT_ANNOTATION])
+            for metadata in (obj["metadata"] for obj in (await self.read(["Secret"])).values())
+            if (metadata.get("annotations") or {}).get(SALT_ANNOTATION)
+        ]
+        return str(max(salts)[1]) if salts else secrets.token_hex(16)
+
+    async def mark_claims(self, names: Collection[str], *, as_external: bool) -> None:
+        """Record on those of its claims whether they are external, which outlasts its history."""
+        patch = {
+            "metadata": {"annotations": {EXTERNAL_ANNOTATION: "true" if as_external else None}}
+        }
+        for claim in (await self.read([_CLAIM])).values() if names else ():
+            if (name := claim["metadata"]["name"]) in names and is_external(claim) != as_external:
+                await self.api.patch(RESOURCES[_CLAIM], self.namespace, name, patch)
 
     async def pods(self) -> list[Object]:
         """Return its pods."""
@@ -111,6 +134,28 @@ class Application:
 
     def _path(self, obj: Object) -> str:
         return RESOURCES[obj["kind"]].path(self.namespace, obj["metadata"]["name"])
+
+
+def is_external(claim: Object) -> bool:
+    """Return whether a stored claim must outlive its application."""
+    return EXTERNAL_ANNOTATION in (claim["metadata"].get("annotations") or {})
+
+
+def claims_of(pod: Object) -> set[str]:
+    """Return the names of the claims that a pod or a template mounts."""
+    sources = (volume.get("persistentVolumeClaim") for volume in pod["spec"].get("volumes", ()))
+    return {source["claimName"] for source in sources if source}
+
+
+def own_claims(objects: Sequence[Object]) -> set[str]:
+    """Return the names of the claims among a revision's objects."""
+    return {obj["metadata"]["name"] for obj in objects if obj["kind"] == _CLAIM}
+
+
+def external_claims(objects: Sequence[Object]) -> set[str]:
+    """Return the names of the claims that a revision mounts, but does not create."""
+    templates = (obj["spec"]["template"] for obj in objects if obj["kind"] in WORKLOAD_KINDS)
+    return {name for template in templates for name in claims_of(template)} - own_claims(objects)
 
 
 def needs_replacement(old: Object, new: Object) -> bool:

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
 
 Model: TypeAlias = dict[str, Any]
 """A part of a project in the long syntax, as `docker compose config` prints it."""
+EXTENSION: Final = "x-decube"
 _ERRORS_SHOWN_MAX: Final = 20
 
 

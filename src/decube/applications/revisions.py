@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 
 import msgspec
 
-from decube.applications.names import APPLICATION_LABEL, labels_of, reference_of
+from decube.applications.names import APPLICATION_LABEL, labels_of, new_object, reference_of
 from decube.client.kubernetes.resource import Resource
 from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists, Conflict, Corrupt, NotFound
@@ -82,8 +82,13 @@ def last_deployed(history: Sequence[Revision]) -> Revision | None:
 
 
 def without_secret_data(objects: Sequence[Object]) -> list[Object]:
-    """Return objects as a revision stores them."""
-    return [{key: value for key, value in obj.items() if key != "data"} for obj in objects]
+    """Return objects as a revision stores them: Secrets without their data and their salt."""
+    return [
+        new_object("Secret", obj["metadata"]["name"], obj["metadata"]["labels"], immutable=True)
+        if obj["kind"] == "Secret"
+        else obj
+        for obj in objects
+    ]
 
 
 def require_unlocked(history: Sequence[Revision]) -> None:

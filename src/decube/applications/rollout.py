@@ -18,7 +18,7 @@ from decube.applications.names import (
     WORKLOAD_KINDS,
     reference_of,
 )
-from decube.applications.objects import needs_replacement
+from decube.applications.objects import claims_of, external_claims, needs_replacement
 from decube.applications.workload_state import WorkloadState, judge, restart_counts
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Unavailable
@@ -63,6 +63,7 @@ class Rollout:
         await revisions.begin(self._api, revision, history)
         self._revision, previous = revision, revisions.last_deployed(history)
         try:
+            await self._application.mark_claims(external_claims(objects), as_external=True)
             await self._converge(objects, self._timeout_s)
         except asyncio.CancelledError:
             with suppress(DecubeError):
@@ -188,17 +189,17 @@ class Rollout:
 
         Returns whether their pods are gone.
         """
-        if not (claims := _claims_of(workload["spec"]["template"])):
+        if not (claims := claims_of(workload["spec"]["template"])):
             return True
         stored = await self._application.read(WORKLOAD_KINDS)
         for reference, other in stored.items():
             is_finished = other["kind"] == "Job" and other.get("status", {}).get("completionTime")
             is_former = reference not in references and not is_finished
-            if is_former and claims & _claims_of(other["spec"]["template"]):
+            if is_former and claims & claims_of(other["spec"]["template"]):
                 await self._delete(other)
         remaining = {_service_of(obj) for name, obj in stored.items() if name in references}
         return not any(
-            claims & _claims_of(pod)
+            claims & claims_of(pod)
             and _service_of(pod) not in remaining
             and pod["status"]["phase"] not in ("Succeeded", "Failed")
             for pod in await self._application.pods()
@@ -210,7 +211,8 @@ class Rollout:
             if reference in kept or obj["metadata"].get("ownerReferences"):
                 continue
             if obj["kind"] == "PersistentVolumeClaim":
-                self._observer.progress(reference, "is not used any more, and keeps its data")
+                if obj["metadata"]["name"] not in external_claims(running.objects):
+                    self._observer.progress(reference, "is not used any more, and keeps its data")
             elif obj["kind"] != "Secret":
                 await self._delete(obj)
             elif obj.get("immutable"):  # a certificate's can have the labels of its Ingress
@@ -241,8 +243,3 @@ def _service_of(obj: Object) -> str:
 
 def _is_public(obj: Object) -> bool:
     return bool(obj["kind"] == "Ingress" or obj.get("spec", {}).get("type") == "LoadBalancer")
-
-
-def _claims_of(pod: Object) -> set[str]:
-    sources = (volume.get("persistentVolumeClaim") for volume in pod["spec"].get("volumes", ()))
-    return {source["claimName"] for source in sources if source}

@@ -6,13 +6,15 @@ old pods keep their files during a rollout, and a rollback finds them again.
 
 from __future__ import annotations
 
+import hmac
+import json
 from base64 import b64encode
 from pathlib import PurePath, PurePosixPath
 from typing import TYPE_CHECKING, Final
 
 from decube.applications.files import SIZE_BYTES_MAX, File
 from decube.applications.names import (
-    content_hash,
+    SALT_ANNOTATION,
     labels_of,
     new_object,
     object_name,
@@ -23,32 +25,35 @@ from decube.applications.options import VolumeOptions
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.applications.files import LocalPath
-    from decube.applications.options import Options
-    from decube.applications.project import Findings, Model, Project, Service
+    from decube.applications.inputs import Inputs
+    from decube.applications.project import Findings, Model, Service
     from decube.client.kubernetes.resource import Object
 
 _READABLE, _EXECUTABLE = 0o444, 0o555
 _TOO_LARGE: Final = "is larger than 1 MB or 300 files: copy it into the image, or use a volume"
 
 
-def hashed_secret(name: str, labels: dict[str, str], contents: Mapping[str, bytes]) -> Object:
-    """Return an immutable Secret whose name ends with the hash of its content."""
+def hashed_secret(
+    name: str, labels: dict[str, str], contents: Mapping[str, bytes], salt: str
+) -> Object:
+    """Return an immutable Secret whose name ends with the salted hash of its content.
+
+    Pods show the name, so a hash without a salt would let their readers test guesses. Without one,
+    the Secret is therefore an ordinary one.
+    """
     data = {key: b64encode(content).decode() for key, content in contents.items()}
-    return new_object("Secret", f"{name}-{content_hash(data)}", labels, immutable=True, data=data)
+    if not salt:
+        return new_object("Secret", name, labels, data=data)
+    digest = hmac.digest(salt.encode(), json.dumps([name, data], sort_keys=True).encode(), "sha256")
+    secret = new_object("Secret", f"{name}-{digest.hex()[:10]}", labels, immutable=True, data=data)
+    secret["metadata"]["annotations"] = {SALT_ANNOTATION: salt}
+    return secret
 
 
 class Storage:
     """The volumes and mounts of one service's pods, and the objects behind them."""
 
-    def __init__(
-        self,
-        project: Project,
-        service: Service,
-        local_paths: Mapping[str, LocalPath],
-        options: Options,
-        findings: Findings,
-    ) -> None:
+    def __init__(self, inputs: Inputs, service: Service, findings: Findings) -> None:
         self.volumes: list[Object] = []
         self.mounts: list[Object] = []
         self.mounts_to_fill: list[Object] = []
@@ -57,11 +62,11 @@ class Storage:
         self.claims: set[str] = set()
         self.origins: set[tuple[str, str]] = set()
         """Each claim with the volume's name in Docker, or the directory, that it stands for."""
-        self._project, self._service, self._options = project, service, options
-        self._local_paths, self._findings = local_paths, findings
+        self._project, self._service, self._options = inputs.project, service, inputs.options
+        self._local_paths, self._findings = inputs.local_paths, findings
         self._contents: dict[str, bytes] = {}
         self._add_all()
-        self._create_secret()
+        self._create_secret(inputs.salt)
 
     def _add_all(self) -> None:
         model, path = self._service.model, self._service.path
@@ -79,7 +84,7 @@ class Storage:
                 target = PurePosixPath(directory, use.get("target") or use["source"])
                 self._add_definition(section, use, str(target))
 
-    def _create_secret(self) -> None:
+    def _create_secret(self, salt: str) -> None:
         if sum(map(len, self._contents.values())) > SIZE_BYTES_MAX:
             self._findings.error(
                 self._service.path("volumes"), f"the sum of its files {_TOO_LARGE}"
@@ -87,7 +92,7 @@ class Storage:
         if self._contents:
             name = self._service.name
             labels = labels_of(self._project.name, name)
-            secret = hashed_secret(f"{name}-files", labels, self._contents)
+            secret = hashed_secret(f"{name}-files", labels, self._contents, salt)
             self.objects.append(secret)
             for volume in self.volumes:
                 if "secret" in volume:

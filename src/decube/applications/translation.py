@@ -6,9 +6,9 @@ The same input gives the same objects, so that a second deployment changes only 
 from __future__ import annotations
 
 from graphlib import TopologicalSorter
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
-from decube.applications.identity import Accounts, translate_identity
+from decube.applications.identity import translate_identity
 from decube.applications.keys import check_keys
 from decube.applications.names import RESOURCES, TEMPLATE_ANNOTATION, reference_of
 from decube.applications.network import resolve_domains, translate_network
@@ -18,25 +18,9 @@ from decube.applications.workloads import Workload, translate_workload
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.applications.files import LocalPath
-    from decube.applications.options import Options
-    from decube.applications.project import Findings, Model, Project, Service
+    from decube.applications.inputs import Inputs
+    from decube.applications.project import Findings, Model, Service
     from decube.client.kubernetes.resource import Object
-
-
-class Inputs(NamedTuple):
-    """All that the objects depend on. The built `images`, and `accounts`, are by service."""
-
-    project: Project
-    options: Options
-    local_paths: Mapping[str, LocalPath]
-    images: Mapping[str, str]
-    accounts: Mapping[str, Accounts] = {}
-
-    def image_of(self, service: Service) -> str:
-        """Return a service's image. One that is not built yet has Compose's name for it."""
-        default = f"{self.project.name}-{service.name}"
-        return self.images.get(service.key) or service.model.get("image") or default
 
 
 def translate(inputs: Inputs, findings: Findings) -> list[Object]:
@@ -48,13 +32,13 @@ def translate(inputs: Inputs, findings: Findings) -> list[Object]:
     domains = resolve_domains(project, options, findings)
     objects = translate_network(project, domains, options, findings)
     services = {service.key: service for service in project.services}
-    storages = {
-        key: Storage(project, service, inputs.local_paths, options, findings)
-        for key, service in services.items()
-    }
+    storages = {key: Storage(inputs, service, findings) for key, service in services.items()}
     claims = {claim for storage in storages.values() for claim in storage.claims}
     for name in sorted(options.volumes.keys() - claims - set(project.model.get("volumes") or ())):
         findings.warn(f"x-decube.volumes.{name}", "no service uses this volume")
+    for name in options.volumes:
+        if project.definition("volumes", name).get("external"):
+            findings.warn(f"volumes.{name}", "x-decube has no effect on an external volume")
     groups, hashes = _volume_groups(storages), dict[str, str]()
     needs = {key: _dependencies(service, services, findings) for key, service in services.items()}
     # The loader has rejected cycles.
@@ -71,6 +55,7 @@ def translate(inputs: Inputs, findings: Findings) -> list[Object]:
             volume_group=groups.get(key, ""),
             dependencies=[services[name].name for name in needs[key]],
             restarts_with=[hashes[name] for name, how in needs[key].items() if how.get("restart")],
+            salt=inputs.salt,
         )
         objects += [*storages[key].objects, *translate_workload(workload, findings)]
         hashes[key] = objects[-1]["metadata"]["annotations"][TEMPLATE_ANNOTATION]

@@ -60,6 +60,7 @@ class Workload(NamedTuple):
     dependencies: list[str]
     restarts_with: list[str]
     """The template hashes of the dependencies with `restart`."""
+    salt: str
 
     @property
     def labels(self) -> dict[str, str]:
@@ -145,11 +146,12 @@ def _container(workload: Workload, findings: Findings) -> tuple[Object, list[Obj
     stated = service.model.get("environment") or {}
     variables = {name: value for name, value in stated.items() if value is not None}
     data = {name: text.encode() for name, text in variables.items() if _SECRET_KEY.fullmatch(name)}
-    secrets = [hashed_secret(f"{service.name}-env", workload.labels, data)] if data else []
+    secret = hashed_secret(f"{service.name}-env", workload.labels, data, workload.salt)
+    secrets = [secret] if data else []
     others = sorted(variables.keys() - data.keys())
     container |= without_empty(
         {
-            "envFrom": [{"secretRef": {"name": secret["metadata"]["name"]}} for secret in secrets],
+            "envFrom": [{"secretRef": {"name": secret["metadata"]["name"]}}] if data else [],
             "env": [{"name": name, "value": literal(variables[name])} for name in others],
             "volumeMounts": workload.storage.mounts,
         }

@@ -8,6 +8,7 @@ import re
 import shlex
 import sys
 from collections.abc import Iterator, Sequence
+from contextlib import closing
 from dataclasses import dataclass, field
 from os import environ
 from pathlib import Path
@@ -42,12 +43,13 @@ FLAGS: Final = frozenset(
         *("--all-pods", "--stdin", "-i", "--tty", "-t", "-it", "-ti"),
         *("--status", "--dependents", "--exact", "--open", "--url"),
         *("--long", "--mine", "--in-doubt", "--from-failed", "--all-machines"),
+        *("--volumes", "--orphaned"),
     }
 )
 """The boolean options of the commands below. All other options take a value."""
 _SHORT: Final = {"-n": "--namespace", "-c": "--config"}
 _SHORT_OF_POD_COMMANDS: Final = {**_SHORT, "-c": "--container", "-f": "--follow"}
-_LOG_COMMANDS_OF_JOBS: Final = (["jobs", "logs"], ["jobs", "getlogs"])
+_OTHER_LOG_COMMANDS: Final = (["jobs", "logs"], ["jobs", "getlogs"], ["apps", "logs"])
 _POD_OWNERS: Final = ("daemonset/", "deployment/", "job/", "service/", "statefulset/")
 _ONE, _MANY = 1, sys.maxsize
 COMMANDS: Final[dict[tuple[str, ...], int]] = {
@@ -93,7 +95,7 @@ class CommandLine:
             elif word.startswith("-"):
                 name, equals, value = word.partition("=")
                 is_pod_command = not POD_COMMANDS.isdisjoint(line.arguments[:1])
-                is_like_logs = is_pod_command or line.arguments[:2] in _LOG_COMMANDS_OF_JOBS
+                is_like_logs = is_pod_command or line.arguments[:2] in _OTHER_LOG_COMMANDS
                 name = (_SHORT_OF_POD_COMMANDS if is_like_logs else _SHORT).get(name, name)
                 if equals:
                     line.options[name] = value
@@ -149,7 +151,9 @@ def print_candidates(arguments: Sequence[str]) -> int:
 def completion_candidates(words: Sequence[str]) -> Iterator[tuple[str, str]]:
     """Yield names and ids for the last word. Raises `DecubeError`."""
     line = CommandLine.parse(words)
-    if line.arguments and line.arguments[0] in OBJECT_COMMANDS:
+    if line.arguments[:1] in (["apps"], ["images"], ["deploy"]):
+        yield from _application_candidates(line)
+    elif line.arguments and line.arguments[0] in OBJECT_COMMANDS:
         yield from _object_candidates(line)
     elif line.arguments[:1] == ["jobs"]:
         from decube.cli.jobs.completion import job_candidates
@@ -265,9 +269,6 @@ def _object_candidates(line: CommandLine) -> Iterator[tuple[str, str]]:
     """Yield Kubernetes resource types or object names. Raises `DecubeError`."""
     import asyncio
 
-    from decube.cli.orchestrator.connection import client_config_of
-    from decube.cli.orchestrator.kubeconfig_variable import choose_kubeconfigs
-
     is_reference = line.option == "--for" and line.arguments[0] == "events"
     if line.option not in ("", "--namespace", "--container") and not is_reference:
         return
@@ -277,11 +278,43 @@ def _object_candidates(line: CommandLine) -> Iterator[tuple[str, str]]:
         return
     if not line.option and line.arguments == ["rollout"]:
         return
-    file = line.options.get("--kubeconfig")
-    config = client_config_of(line, Path(file) if file else choose_kubeconfigs(line).paths)
-    for name in asyncio.run(_discover_candidates(line, config)):
+    for name in asyncio.run(_discover_candidates(line, _kubernetes_config(line))):
         if name.startswith(line.current) and name not in line.arguments[1:]:
             yield name, ""
+
+
+def _application_candidates(line: CommandLine) -> Iterator[tuple[str, str]]:
+    import asyncio
+
+    from decube.cli.applications.completion import application_candidates, image_candidates
+    from decube.client.kubernetes.client import KubernetesClient
+
+    noun, *arguments = line.arguments
+    is_image = line.arguments[:2] == ["images", "remove"] and not line.option
+    if line.option == "--namespace":
+        yield from _object_candidates(line)
+        return
+    if line.current.startswith("-") or not (is_image or (noun == "apps" and arguments)):
+        return
+    config, namespace = _kubernetes_config(line), line.options.get("--namespace", "")
+
+    async def read() -> list[str]:
+        with closing(KubernetesClient(config, timeout_s=TIMEOUT_S)) as api:
+            if is_image:
+                return await image_candidates(api, namespace or config.namespace, arguments[1:])
+            return await application_candidates(api, arguments, line.option, namespace)
+
+    for name in asyncio.run(read()):
+        if name.startswith(line.current) and _is_printable_non_option(name):
+            yield name, ""
+
+
+def _kubernetes_config(line: CommandLine) -> "ClientConfig":
+    from decube.cli.orchestrator.connection import client_config_of
+    from decube.cli.orchestrator.kubeconfig_variable import choose_kubeconfigs
+
+    file = line.options.get("--kubeconfig")
+    return client_config_of(line, Path(file) if file else choose_kubeconfigs(line).paths)
 
 
 async def _discover_candidates(line: CommandLine, config: "ClientConfig") -> list[str]:

@@ -55,7 +55,8 @@ def test_variables_overrides_profiles_and_extends_are_resolved() -> None:
     [
         ({}, "neither a compose.yaml nor a Dockerfile"),
         ({"compose.yaml": "services: {web: {imagee: a}}"}, "imagee"),
-        ({"compose.yaml": "services: {web: {image: a, x-decube: {a: b}}}"}, "to the top level"),
+        ({"compose.yaml": "services: {web: {image: a, x-decube: {a: b}}}"}, "are domains, port"),
+        ({"compose.yaml": "services: {a: {image: a, deploy: {x-decube: {a: b}}}}"}, "move it to"),
         ({"compose.yaml": WEB + "\nx-decube: {domain: a}"}, "unknown field `domain`"),
         ({"compose.yaml": WEB, ".env": "TAG=2".encode("utf-16")}, "UTF-16"),
         ({"compose.yaml": WEB, ".env": "A=1\rTAG=2\r"}, "CR alone"),
@@ -67,6 +68,21 @@ def test_a_wrong_file_is_an_error_with_its_cause(files: Json, message: str) -> N
     assert (done.returncode != 0, done.stdout) == (True, "")
     assert message in done.stderr
     assert "hunter2" not in done.stderr
+
+
+def test_services_and_volumes_have_their_own_options() -> None:
+    compose = """
+    services:
+      web: {image: a, volumes: ["data:/d"], x-decube: {domains: ["${HOST}"], port: "${PORT}"}}
+      admin: {image: a, profiles: [admin], x-decube: {domains: [admin.test]}}
+    volumes: {data: {x-decube: {size: 20Gi, storage_class: nfs}}}
+    """
+    done = deploy({"compose.yaml": compose, ".env": "HOST=shop.test\nPORT=9000"})
+    assert containers(done)["web"]["ports"] == [{"name": "http", "containerPort": 9000}]
+    items = json.loads(done.stdout)["items"]
+    assert [obj["metadata"]["name"] for obj in items if obj["kind"] == "Ingress"] == ["shop.test"]
+    (claim,) = (obj["spec"] for obj in items if obj["kind"] == "PersistentVolumeClaim")
+    assert (claim["resources"]["requests"]["storage"], claim["storageClassName"]) == ("20Gi", "nfs")
 
 
 def test_a_lone_dockerfile_is_served_at_the_port_of_its_last_stage() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import signal
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pytest
 import yaml
@@ -136,3 +136,64 @@ def test_the_role_edit_in_one_namespace_suffices(
     assert "--namespace" in cli("apps", "list").stderr
     assert cli("apps", "list", "-n", "team", "-o", "name").stdout == "blog\n"
     assert cli("apps", "remove", "blog", "-n", "team").returncode == 0
+
+
+def test_the_names_of_secrets_do_not_reveal_their_content(
+    variables: dict[str, str], tmp_path: Path
+) -> None:
+    """Their hash had no salt, so a reader of pods could test guesses of a password."""
+    cli = InnerCli(variables)
+    (tmp_path / "compose.yaml").write_text(WEB % "environment: {PIN: '1234'}")
+
+    def deploy(namespace: str) -> dict[str, Any]:
+        done = cli("deploy", "--name", "salted", "-n", namespace)
+        assert done.stdout.startswith("revision 1 of"), done.stderr
+        (secret,) = json.loads(cli("get", "secrets", "-n", namespace, "-o", "json").stdout)["items"]
+        return dict(secret["metadata"])
+
+    first = deploy("first")
+    assert deploy("first") == first
+    assert deploy("second")["name"] != first["name"]
+    changes = cli("deploy", "--name", "salted", "-n", "first", "--dry-run").stdout
+    assert {line.split()[1] for line in changes.splitlines()} == {"unchanged"}
+    visible = cli("get", "configmaps,deployments,pods", "-n", "first", "-o", "json").stdout
+    assert first["name"] in visible
+    assert first["annotations"]["decube.io/salt"] not in visible
+
+
+def test_profiles_are_kept_and_names_are_completed(
+    variables: dict[str, str], tmp_path: Path
+) -> None:
+    cli = InnerCli(variables)
+    service = {"image": "web:1", "healthcheck": {"test": "true"}}
+    services = {"web": service, "worker": service | {"profiles": ["all"]}}
+    (tmp_path / "compose.yaml").write_text(json.dumps({"name": "kept", "services": services}))
+
+    def complete(*words: str) -> list[str]:
+        return Cli(variables)("__complete", "words", "apps", *words).stdout.split()
+
+    assert cli("deploy", "--profile", "all").returncode == 0
+    again = cli("deploy", "--no-domain")
+    assert again.stdout.startswith("revision 1 of kept"), again.stderr
+    assert "keeping --profile all" in again.stderr
+    assert complete("remove", "--volumes", "k") == ["kept"]
+    assert complete("logs", "-f", "kept", "web", "") == ["worker"]
+    assert "deployment/worker: deleted" in cli("deploy", "--no-profile").stderr
+    assert cli("deploy").stdout.startswith("revision 2 of kept")
+    assert complete("rollback", "kept", "--to", "") == ["1", "2"]
+
+
+def test_a_volume_that_has_become_external_is_not_removed(
+    variables: dict[str, str], tmp_path: Path
+) -> None:
+    cli = InnerCli(variables)
+    # Without replicas, because simulated nodes have no disks.
+    web = WEB % "scale: 0, volumes: ['aa:/a', 'bb:/b', 'cc:/c']"
+    for external in ((), ("aa", "bb"), ("aa",)):
+        volumes = {name: {"external": name in external} for name in ("aa", "bb", "cc")}
+        (tmp_path / "compose.yaml").write_text(f"{web}\nvolumes: {json.dumps(volumes)}")
+        done = cli("deploy", "--name", "disks")
+        assert (done.returncode, "not used any more" in done.stderr) == (0, False), done.stderr
+    assert cli("apps", "remove", "disks").returncode == 0  # also its history
+    removed = json.loads(cli("apps", "remove", "disks", "--volumes", "-y", "-o", "json").stdout)
+    assert (removed["kept"], len(removed["deleted"])) == (["persistentvolumeclaim/aa"], 2)

@@ -9,10 +9,11 @@ from typing import Any
 import pytest
 
 from decube.applications.files import read_local_paths
+from decube.applications.inputs import Inputs
 from decube.applications.names import reference_of
 from decube.applications.options import read_options
 from decube.applications.project import Findings, Project
-from decube.applications.translation import Inputs, translate
+from decube.applications.translation import translate
 from decube.kit.errors import Invalid
 
 Json = dict[str, Any]
@@ -23,7 +24,7 @@ def run(services: Json, directory: Path = Path("/absent"), **top: object) -> tup
     """Return the objects by reference, and the warnings."""
     services = {name: {"image": "app", **service} for name, service in services.items()}
     project = Project({"name": "shop", "services": services, **top}, directory)
-    inputs = Inputs(project, read_options(project), read_local_paths(project), {})
+    inputs = Inputs(project, read_options(project), read_local_paths(project), {}, salt="s")
     objects = translate(inputs, findings := Findings())
     return {reference_of(obj): obj for obj in objects}, "\n".join(findings.warnings)
 

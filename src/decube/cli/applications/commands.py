@@ -179,7 +179,7 @@ def remove(
     /,
     *,
     volumes: Annotated[
-        bool, Parameter(negative=(), help="Also delete its volumes, with their data.")
+        bool, Parameter(negative=(), help="Also delete its volumes, except external ones.")
     ] = False,
     yes: Yes = False,
     cluster: Cluster = Cluster(),
@@ -197,6 +197,7 @@ def remove(
 
     async def work(session: Session) -> dict[str, list[str]]:
         from decube.applications import revisions
+        from decube.applications.objects import is_external
 
         application = _application(session, name, cluster.namespace)
         history = await revisions.read_revisions(session.api, application.namespace, name)
@@ -205,7 +206,7 @@ def remove(
             raise _not_found(application)
         result: dict[str, list[str]] = {"deleted": [], "kept": []}
         for reference, obj in reversed(objects.items()):
-            is_kept = obj["kind"] == "PersistentVolumeClaim" and not volumes
+            is_kept = obj["kind"] == "PersistentVolumeClaim" and (not volumes or is_external(obj))
             if not is_kept:
                 await application.delete(obj)
             result["kept" if is_kept else "deleted"].append(reference)
@@ -220,7 +221,8 @@ def remove(
     for reference in result["deleted"]:
         print_line(reference + " deleted" * (output == "table"))
     for reference in result["kept"] * (output == "table"):
-        print_line(f"{reference} keeps its data; --volumes deletes it")
+        reason = ": it is external" if volumes else "; --volumes deletes it, unless it is external"
+        print_line(f"{reference} keeps its data{reason}")
 
 
 def _application(session: Session, name: str, namespace: str) -> "Application":

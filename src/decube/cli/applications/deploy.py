@@ -1,5 +1,6 @@
 """`decube deploy`: runs a Compose project, or a directory with a Dockerfile, in the cluster."""
 
+import os
 import sys
 from contextlib import redirect_stdout
 from dataclasses import dataclass
@@ -11,13 +12,14 @@ from cyclopts import App, Parameter
 from decube.cli.options import Output
 from decube.cli.orchestrator.options import Session, WaitingCluster
 from decube.cli.terminal.output import print_line, print_object
-from decube.kit.errors import Denied, Invalid
+from decube.cli.terminal.table import escape_controls
+from decube.kit.errors import DecubeError, Denied, Invalid
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
+    from decube.applications.inputs import Inputs
     from decube.applications.objects import Application
-    from decube.applications.translation import Inputs
     from decube.client.kubernetes.resource import Object
 
 app = App(name="deploy", version_flags=[])
@@ -36,7 +38,10 @@ class DeployOptions:
     env_file: Annotated[
         tuple[Path, ...], Parameter(help="Variables for the Compose file, instead of .env.")
     ] = ()
-    profile: Annotated[tuple[str, ...], Parameter(help="A profile to enable.")] = ()
+    profile: Annotated[
+        tuple[str, ...], Parameter(help="A profile to enable. Later deployments keep it.")
+    ] = ()
+    no_profile: Annotated[bool, Parameter(help="Forget the profiles of earlier flags.")] = False
     name: Annotated[
         str, Parameter(help="The application's name; by default the file's or the directory's.")
     ] = ""
@@ -51,10 +56,17 @@ class DeployOptions:
     ] = None
 
     def flags(self, earlier: dict[str, Any]) -> dict[str, Any]:
-        """Return the options of `x-decube` that these flags, or else earlier ones, replace."""
-        flags = {} if self.no_domain else dict(earlier)
+        """Return the profiles and the options of `x-decube` of these flags, or of earlier ones."""
+        forgotten = ("domains", "certificate") * self.no_domain + ("profiles",) * self.no_profile
+        flags = {name: value for name, value in earlier.items() if name not in forgotten}
+        flags |= {"profiles": self.profiles()} if self.profiles() else {}
         flags |= {"domains": list(self.domain)} if self.domain else {}
         return flags | ({"certificate": self.certificate} if self.certificate else {})
+
+    def profiles(self) -> list[str]:
+        """Return the profiles that this call names, by flags or by Compose's variable."""
+        named = self.profile or os.environ.get("COMPOSE_PROFILES", "").split(",")
+        return sorted({name.strip() for name in named} - {""})
 
 
 @app.default
@@ -83,27 +95,53 @@ def deploy(
         decube deploy -f compose.yaml -f production.yaml --profile workers
         decube deploy --dry-run -o yaml
     """
+    if options.domain and options.no_domain:
+        raise Invalid("give either --domain or --no-domain", field="domain")
+    if options.profile and options.no_profile:
+        raise Invalid("give either --profile or --no-profile", field="profile")
+    inputs, warnings = _load(options, options.profile)
+    namespace = cluster.namespace or inputs.project.name
+    is_printed = dry_run and output != "table"
+    flags = options.flags({} if is_printed else _earlier_flags(inputs, options, cluster, namespace))
+    if (profiles := flags.get("profiles", [])) != options.profiles():
+        note = f"keeping --profile {' --profile '.join(profiles)}; --no-profile forgets that"
+        print(escape_controls(note), file=sys.stderr)
+        inputs, warnings = _load(options, profiles)
+    _print_warnings(warnings)
+    objects = _translate(inputs, flags, is_shown=True)
+    if dry_run:
+        _print_warnings(list(_limits_of_a_dry_run(inputs)))
+    if is_printed:
+        _print_objects(objects, namespace, output)
+    else:
+        _Deployment(inputs, options, cluster, namespace).run(flags, output, dry_run=dry_run)
+
+
+def _load(options: DeployOptions, profiles: "Sequence[str]") -> "tuple[Inputs, list[str]]":
+    """Return the project with its files, and the loader's warnings."""
     from decube.applications.files import read_local_paths
+    from decube.applications.inputs import Inputs
     from decube.applications.loader import Source, load_project
     from decube.applications.options import read_options
     from decube.applications.project import Findings
-    from decube.applications.translation import Inputs
 
-    if options.domain and options.no_domain:
-        raise Invalid("give either --domain or --no-domain", field="domain")
-    source = Source(options.file, options.env_file, options.profile, options.name)
+    source = Source(options.file, options.env_file, profiles, options.name)
     project = load_project(source, Path.cwd(), loaded := Findings())
-    _print_warnings(loaded.warnings)
-    inputs = Inputs(project, read_options(project), read_local_paths(project), {})
-    namespace = cluster.namespace or project.name
-    # Errors in the file need no server.
-    objects = _translate(inputs, options.flags({}), is_shown=dry_run and output != "table")
-    if dry_run:
-        _print_warnings(list(_limits_of_a_dry_run(inputs)))
-    if dry_run and output != "table":
-        _print_objects(objects, namespace, output)
-    else:
-        _Deployment(inputs, options, cluster, namespace).run(output, dry_run=dry_run)
+    return Inputs(project, read_options(project), read_local_paths(project), {}), loaded.warnings
+
+
+def _earlier_flags(
+    inputs: "Inputs", options: DeployOptions, cluster: WaitingCluster, namespace: str
+) -> dict[str, Any]:
+    from decube.applications.revisions import last_deployed, read_revisions
+
+    try:
+        history = cluster.run(lambda s: read_revisions(s.api, namespace, inputs.project.name))
+    except DecubeError:
+        if inputs.project.services:
+            _translate(inputs, options.flags({}), is_shown=False)  # Its errors need no server.
+        raise
+    return (last_deployed(history) or history[-1]).flags if history else {}
 
 
 @dataclass(frozen=True)
@@ -113,12 +151,12 @@ class _Deployment:
     cluster: WaitingCluster
     namespace: str
 
-    def run(self, output: str, *, dry_run: bool) -> None:
+    def run(self, flags: dict[str, Any], output: str, *, dry_run: bool) -> None:
         from decube.cli.applications.builds import check_builds
 
         if not dry_run:
             check_builds(self.inputs.project)
-        flags, lacks_ingress = self.cluster.run(lambda s: self._prepare(s, dry_run=dry_run))
+        lacks_ingress = self.cluster.run(lambda s: self._prepare(s, flags, dry_run=dry_run))
         if dry_run:
             return
         if lacks_ingress:
@@ -134,31 +172,30 @@ class _Deployment:
 
         return Application(session.api, self.namespace, self.inputs.project.name)
 
-    async def _prepare(self, session: Session, *, dry_run: bool) -> tuple[dict[str, Any], bool]:
-        """Return the flags that apply, and whether the cluster needs an ingress controller."""
-        from decube.applications.revisions import last_deployed, read_revisions, require_unlocked
+    async def _prepare(self, session: Session, flags: dict[str, Any], *, dry_run: bool) -> bool:
+        """Return whether the cluster needs an ingress controller."""
+        from decube.applications.revisions import read_revisions, require_unlocked
         from decube.client.kubernetes.resource import Resource
 
         application = self._application(session)
-        history = await read_revisions(session.api, self.namespace, application.name)
-        latest = last_deployed(history) or (history[-1] if history else None)
-        flags = self.options.flags(latest.flags if latest else {})
-        objects = _translate(self.inputs, flags, is_shown=True)
+        inputs = self.inputs._replace(salt=await application.salt())
+        objects = _translate(inputs, flags, is_shown=False)
         if dry_run:
             await _print_changes(application, objects)
-            return flags, False
-        require_unlocked(history)
+            return False
+        require_unlocked(await read_revisions(session.api, self.namespace, application.name))
         if not any(obj["kind"] == "Ingress" for obj in objects):
-            return flags, False
+            return False
         try:
             classes = await session.api.list(Resource("networking.k8s.io/v1", "ingressclasses"), {})
         except Denied:
-            return flags, False  # the controller is then an administrator's concern
-        return flags, not classes[0]
+            return False  # the controller is then an administrator's concern
+        return not classes[0]
 
     async def _roll_out(self, session: Session, flags: dict[str, Any], output: str) -> None:
         from decube.applications.accounts import read_accounts
         from decube.applications.identity import has_names
+        from decube.applications.objects import own_claims
         from decube.applications.revisions import Revision, read_revisions, without_secret_data
         from decube.applications.rollout import Rollout
         from decube.cli.applications.builds import build_images
@@ -167,7 +204,7 @@ class _Deployment:
         application = self._application(session)
         await application.ensure_namespace()
         images = await build_images(application, self.inputs.project)
-        inputs = self.inputs._replace(images=images)
+        inputs = self.inputs._replace(images=images, salt=await application.salt())
         accounts = {
             service.key: await read_accounts(application, service, inputs.image_of(service))
             for service in filter(has_names, inputs.project.services)
@@ -177,7 +214,10 @@ class _Deployment:
         history = await read_revisions(session.api, self.namespace, application.name)
         display = RolloutDisplay(application)
         rollout = Rollout(application, display, self.cluster.timeout_s(TIMEOUT_S))
-        await print_result(application, await rollout.run(revision, objects, history), output)
+        running = await rollout.run(revision, objects, history)
+        # Only the file takes an external volume back, and not a rollback.
+        await application.mark_claims(own_claims(objects), as_external=False)
+        await print_result(application, running, output)
 
 
 def _translate(inputs: "Inputs", flags: dict[str, Any], *, is_shown: bool) -> "list[Object]":
@@ -186,7 +226,7 @@ def _translate(inputs: "Inputs", flags: dict[str, Any], *, is_shown: bool) -> "l
     from decube.applications.project import Findings
     from decube.applications.translation import translate
 
-    options = replace(inputs.options, **flags)
+    options = replace(inputs.options, **{k: v for k, v in flags.items() if k != "profiles"})
     objects = translate(inputs._replace(options=options), findings := Findings())
     if is_shown:
         _print_warnings(findings.warnings)
@@ -204,8 +244,6 @@ def _limits_of_a_dry_run(inputs: "Inputs") -> "Iterator[str]":
 
 
 def _print_warnings(warnings: list[str]) -> None:
-    from decube.cli.terminal.table import escape_controls
-
     for warning in dict.fromkeys(warnings):
         print(f"warning: {escape_controls(warning)}", file=sys.stderr)
 

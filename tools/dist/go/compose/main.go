@@ -1,6 +1,7 @@
-// decube-compose prints a Compose project as JSON, as the specification's own loader resolves it.
+// decube-compose prints a Compose project as the specification's own loader resolves it.
 //
-// It takes the options of `docker compose config --format json` that `decube deploy` passes, and prints the same.
+// It takes the options of `docker compose config` that `decube deploy` passes, and prints both of its formats: JSON, a line
+// with ---, and YAML. Only YAML has the extensions below the top level.
 package main
 
 import (
@@ -14,8 +15,6 @@ import (
 	"github.com/compose-spec/compose-go/v2/cli"
 	"github.com/compose-spec/compose-go/v2/types"
 )
-
-const extension = "x-decube"
 
 type repeated []string
 
@@ -64,18 +63,13 @@ func load(name string, files, envFiles, profiles []string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	// JSON has only the extensions of the top level, so others would be lost without a word.
-	for name, service := range project.Services {
-		if _, ok := service.Extensions[extension]; ok {
-			return nil, fmt.Errorf("services.%s.%s: move it to the top level", name, extension)
-		}
+	project = project.WithoutUnnecessaryResources()
+	asJSON, err := project.MarshalJSON(types.WithSecretContent)
+	if err != nil {
+		return nil, err
 	}
-	for name, volume := range project.Volumes {
-		if _, ok := volume.Extensions[extension]; ok {
-			return nil, fmt.Errorf("volumes.%s.%s: move it to the top level", name, extension)
-		}
-	}
-	return project.WithoutUnnecessaryResources().MarshalJSON(types.WithSecretContent)
+	asYAML, err := project.MarshalYAML()
+	return fmt.Appendf(nil, "%s\n---\n%s", asJSON, asYAML), err
 }
 
 func printVersion() {
