@@ -14,6 +14,7 @@ import msgspec
 from decube.access.authentication.bearer_tokens.types import TOKENS
 from decube.access.executor_labels import RESERVED_LABELS
 from decube.access.narrowing import RBAC, narrow_policies
+from decube.access.retired_machines import RETIRED_MACHINES, decode_generation
 from decube.model.access_state import KEY, decode_state
 from decube.model.recovery import decode_object, key_suffix, rows_with_prefix
 from decube.model.reserved_keys import SIGNING_KEYS_PREFIX
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from decube.model.recovery import RecoveryPlan, Rollback
 
 _TOKENS: Final = TOKENS.root.encode()
-PREFIXES: Final = (KEY, _TOKENS, SIGNING_KEYS_PREFIX, RBAC, RESERVED_LABELS)
+PREFIXES: Final = (KEY, _TOKENS, SIGNING_KEYS_PREFIX, RBAC, RESERVED_LABELS, RETIRED_MACHINES)
 
 
 def plan_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
@@ -47,6 +48,7 @@ def plan_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
                     )
     writes |= dict.fromkeys(rows_with_prefix(SIGNING_KEYS_PREFIX, restored).keys() - later.keys())
     writes |= rows_with_prefix(RESERVED_LABELS, later)  # a reservation only takes access away
+    writes |= _later_retirements(restored, later, plan)
     policies = narrow_policies(rows_with_prefix(RBAC, restored), rows_with_prefix(RBAC, later))
     for key, narrowed in policies.items():
         text = (
@@ -56,6 +58,20 @@ def plan_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
     writes |= policies
     if not rollback.is_complete:
         plan.writes |= writes
+
+
+def _later_retirements(
+    restored: Mapping[bytes, bytes], later: Mapping[bytes, bytes], plan: RecoveryPlan
+) -> dict[bytes, bytes]:
+    rows = {
+        key: value
+        for key, value in rows_with_prefix(RETIRED_MACHINES, later).items()
+        if decode_generation(value) > decode_generation(restored.get(key, b"0"))
+    }
+    for key in rows:
+        text = "was retired since, and stays locked out"
+        plan.report("machine", key_suffix(key, RETIRED_MACHINES), "revoked", text)
+    return rows
 
 
 def _is_being_deleted(value: bytes) -> bool:

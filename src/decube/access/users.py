@@ -24,6 +24,7 @@ SERVICE_ACCOUNT_PREFIX: Final = "system:serviceaccount:"
 EXECUTORS: Final = "system:executors"
 EXECUTOR_PREFIX: Final = "system:executor:"
 """The prefix of an executor's user name."""
+NODE_PREFIX: Final = "system:node:"
 
 
 class User(msgspec.Struct, frozen=True, kw_only=True):
@@ -42,6 +43,8 @@ class User(msgspec.Struct, frozen=True, kw_only=True):
     expires_at_s: float = 0.0
     extra: tuple[tuple[str, tuple[str, ...]], ...] = ()
     executor_labels: ExecutorLabels = ()
+    # Of a machine's certificate or signed token: see `retired_machines`.
+    generation: int = 0
 
 
 ANONYMOUS: Final = User(name="system:anonymous", groups=(UNAUTHENTICATED,), method="anonymous")

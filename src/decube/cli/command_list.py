@@ -103,7 +103,7 @@ _COMMANDS: Final = {
         ),
     },
     "Manage machines": {
-        "nodes": ("agent.nodes", "List the machines of the cluster, and let more join."),
+        "nodes": ("agent.nodes", "List the machines of the cluster, add and retire them."),
         "drain": ("orchestrator.drain", "Cordon a node and evict its pods."),
         "volumes": ("orchestrator.volumes", "Manage the volumes on the disks of nodes."),
         "agent": ("agent.commands", "Run pods as containers on this machine."),

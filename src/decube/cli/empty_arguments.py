@@ -21,7 +21,7 @@ _TARGET_OPTIONS: Final = frozenset(
 """Options that select what a command acts on, and as whom."""
 _DANGEROUS_WORDS: Final = frozenset(
     {"delete", "del", "remove", "revoke", "cancel", "compact", "drain", "disable", "release"}
-    | {"restore", "reset", "replace", "repair", "recreate", "uninstall"}
+    | {"restore", "reset", "replace", "repair", "recreate", "uninstall", "retire"}
     | {"grant", "init", "off", "recover", "teams", "install", "join"}
 )
 """Commands with one of these words in their name would destroy or grant at the default target."""

@@ -30,11 +30,16 @@ if TYPE_CHECKING:
     from decube.client.destination import Destination
 
 KUBERNETES_PORT: Final = 6443
+INVITATION_HINT: Final = (
+    "`decube nodes token create --as ROLE` on a server prints the whole command"
+)
 _CA_PATH: Final = "/decube/v1/authority"
 _TOKEN_PARTS: Final = 3
 _TIMEOUT_S: Final = 30.0
 # Longer than a cluster needs to notice that a node and an executor are dead.
 _REPLACEMENT_WAIT_S_MAX: Final = 240.0
+# Removing a server begins with a backup.
+_REMOVAL_S_MAX: Final = 600.0
 _RETRY_S: Final = 2.0
 _SYSTEM_CLOCK: Final = SystemClock()
 
@@ -58,11 +63,13 @@ async def request_join(  # noqa: PLR0913 - three are optional
     path = f"{JOIN_ROUTE}{request.role}{'?dryRun=All' if dry_run else ''}"
     deadline_s = clock.monotonic_s() + _REPLACEMENT_WAIT_S_MAX
     api, is_waiting = KubernetesClient(config), False
+    if request.replaces and not dry_run:
+        api = api.with_timeout(_REMOVAL_S_MAX)
     try:
         while True:
             try:
                 response = await api.call("POST", path, msgspec.to_builtins(request))
-                return msgspec.convert(response, JoinResponse)
+                return _decode_response(response, request, address)
             except NotFound as error:
                 raise NotFound(
                     f"the server at {address} does not support `decube join`",
@@ -80,18 +87,20 @@ async def request_join(  # noqa: PLR0913 - three are optional
         api.close()
 
 
+def _decode_response(response: object, request: JoinRequest, address: str) -> JoinResponse:
+    decoded = msgspec.convert(response, JoinResponse)
+    if decoded.replaced != request.replaces:
+        raise Invalid(f"the server at {address} does not support --replace", hint="upgrade it")
+    return decoded
+
+
 async def connect_with_token(destination: Destination, token: str) -> tuple[ClientConfig, bytes]:
     """Return a client configuration that trusts only the token's CA, and that CA in PEM.
 
     Raises `Invalid` for a malformed token, `Denied` for another cluster, and `Unavailable`.
     """
     fingerprint = pinned_fingerprint(token)
-    # TLS is not verified here: the fingerprint is checked below.
-    http = HttpClient(destination._replace(context=insecure_tls_context()))
-    try:
-        ca = (await http.send(Request("GET", _CA_PATH), token="", timeout_s=_TIMEOUT_S)).body
-    finally:
-        http.close()
+    ca = await fetch_unverified_ca(destination)
     if ca_fingerprint(ca) != fingerprint:
         raise Denied(
             f"{destination.address} is not the server that created this token",
@@ -99,6 +108,15 @@ async def connect_with_token(destination: Destination, token: str) -> tuple[Clie
         )
     trusted = client_context(ca.decode())
     return ClientConfig(destination._replace(context=trusted), token, ""), ca
+
+
+async def fetch_unverified_ca(destination: Destination) -> bytes:
+    """Return the CA that a server names, to compare its fingerprint. Raises `Unavailable`."""
+    http = HttpClient(destination._replace(context=insecure_tls_context()))
+    try:
+        return (await http.send(Request("GET", _CA_PATH), token="", timeout_s=_TIMEOUT_S)).body
+    finally:
+        http.close()
 
 
 def pinned_fingerprint(token: str) -> str:

@@ -8,7 +8,7 @@ interrupted join from the same host, and a token for servers replaces a dead mac
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 import structlog
 from msgspec.structs import replace
@@ -17,6 +17,12 @@ from decube.access.authentication.bearer_tokens.types import NOTE_LENGTH_MAX, To
 from decube.access.executor_labels import reserve_labels
 from decube.access.users import EXECUTOR_PREFIX, EXECUTORS
 from decube.config.parsers import read_host
+from decube.daemon.retirement import (
+    MachineRemover,
+    bearer_tokens,
+    list_tokens,
+    read_executor_session,
+)
 from decube.installation.layout import RELEASE_KEYS_FILE
 from decube.installation.release_keys import read_release_keys
 from decube.kit.errors import (
@@ -30,8 +36,6 @@ from decube.kit.errors import (
 from decube.kit.net.addresses import Address, parse_address
 from decube.kit.text import read_text
 from decube.model.joining import JoinResponse, Server
-from decube.objects.kind import ROOT
-from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -44,7 +48,6 @@ if TYPE_CHECKING:
     from decube.model.servers import ServerInfo
     from decube.store.protocol import Store
 
-_EXECUTOR_SESSIONS: Final = f"{ROOT}executors/"
 _log = structlog.get_logger("decube.daemon")
 
 
@@ -65,6 +68,15 @@ class MachineRegistrar:
         self._ca_pem = ca_pem
         self._running_servers = running_servers
         self._lock = asyncio.Lock()
+        self.remover = MachineRemover(node, store, access)
+
+    def is_server_running(self, name: str) -> bool:
+        """Return whether a server with this name has renewed its lease."""
+        return any(server.name == name for server in self._running_servers())
+
+    async def has_joined(self, machine: JoinRequest) -> bool:
+        """Return whether a machine has a valid token of the executor with its name."""
+        return await self._has_token(machine, {})
 
     async def reserve_labels(self, labels: Mapping[str, str]) -> None:
         """Keep executors from claiming labels that a join token grants. Raises `Invalid`."""
@@ -81,6 +93,7 @@ class MachineRegistrar:
     ) -> JoinResponse:
         """Return what a machine needs for its role. All checks come before the first change.
 
+        With `replaces`, which is for dry runs, that machine counts as retired.
         Raises `Invalid`, `AlreadyExists` for a name in use, and `Conflict` if waiting may free it.
         """
         _validate_host(machine.host)
@@ -114,7 +127,7 @@ class MachineRegistrar:
             )
         configuration = self._read_configuration()
         server = Server(machine.name, machine.host)
-        grant = await self._node.servers.admit(server, dry_run=dry_run)
+        grant = await self._node.servers.admit(server, dry_run=dry_run, without=machine.replaces)
         return replace(self._addresses(), configuration=configuration, **grant._asdict())
 
     def _addresses(self) -> JoinResponse:
@@ -155,9 +168,7 @@ class MachineRegistrar:
 
     @property
     def _tokens(self) -> BearerTokens:
-        if self._access.authenticator is None:
-            raise Unavailable("the tokens are not loaded yet")
-        return self._access.authenticator.tokens
+        return bearer_tokens(self._access)
 
     async def _has_token(self, machine: JoinRequest, labels: Mapping[str, str]) -> bool:
         """Return whether a machine keeps its executor's token. Raises if that lacks `labels`."""
@@ -179,10 +190,11 @@ class MachineRegistrar:
     ) -> Sequence[Token]:
         """Return the executor's earlier tokens, if the machine may replace them."""
         name, may_replace = machine.name, token_role == "server"  # noqa: S105 - a role
-        tokens = await self._tokens_of(EXECUTOR_PREFIX + name)
+        if machine.replaces == name:
+            return ()
+        tokens = await list_tokens(self._access, [EXECUTOR_PREFIX + name])
         is_same_host = all(token.spec.note == _note(machine) for token in tokens)
-        session = RangeRequest(range=KeyRange(f"{_EXECUTOR_SESSIONS}{name}".encode()))
-        if (await self._store.range(session)).kvs:
+        if await read_executor_session(self._store, name):
             if may_replace and tokens and is_same_host:
                 raise Conflict(
                     f'executor "{name}" is still connected: only a dead one can be replaced'
@@ -196,15 +208,6 @@ class MachineRegistrar:
                 "give this machine another name"
             )
         return tokens
-
-    async def _tokens_of(self, user: str) -> list[Token]:
-        tokens: list[Token] = []
-        continue_token = ""
-        while True:
-            page = await self._tokens.list(continue_token=continue_token)
-            tokens += [token for token in page.items if token.spec.user == user]
-            if not (continue_token := page.continue_token):
-                return tokens
 
     async def _replace_tokens(
         self,

@@ -97,8 +97,15 @@ class ServerAdmission(Protocol):
         """The hosts of all servers."""
         ...
 
-    async def admit(self, server: Server, *, dry_run: bool) -> ServerGrant:
-        """List a server, unless it is listed. Raises `Invalid` and `AlreadyExists`."""
+    async def admit(self, server: Server, *, dry_run: bool, without: str = "") -> ServerGrant:
+        """List a server, unless it is listed. Raises `Invalid` and `AlreadyExists`.
+
+        A dry run assumes that the server named `without` has been removed.
+        """
+        ...
+
+    async def remove(self, name: str, *, dry_run: bool) -> bool:
+        """Remove a server and its member; return whether it was listed. Raises `Conflict`."""
         ...
 
 

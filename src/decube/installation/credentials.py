@@ -38,6 +38,8 @@ class Invitation:
     address: str
     token: str = field(repr=False)
     expires: str = ""
+    replaces: str = ""
+    """The name of the dead server whose place the machine takes."""
 
 
 def create_invitation(
@@ -87,7 +89,9 @@ class Credentials:
         address, token = invitation.address, invitation.token
         try:
             return asyncio.run(
-                request_join(address, token, self._request(), dry_run=True, on_wait=on_wait)
+                request_join(
+                    address, token, self._request(invitation), dry_run=True, on_wait=on_wait
+                )
             )
         except Unavailable as error:
             hint = "check the address and the firewall; `decube health` there checks the server"
@@ -95,7 +99,7 @@ class Credentials:
 
     def obtain(self, invitation: Invitation, on_wait: Callable[[str], None]) -> None:
         """Join the cluster, and write the credentials. Raises `DecubeError` and `OSError`."""
-        layout, request = self.layout, self._request()
+        layout, request = self.layout, self._request(invitation)
         response = asyncio.run(
             request_join(invitation.address, invitation.token, request, on_wait=on_wait)
         )
@@ -111,7 +115,7 @@ class Credentials:
                 layout.agent_kubeconfig.unlink()
                 self._request_node_certificate(invitation)
 
-    def _request(self) -> JoinRequest:
+    def _request(self, invitation: Invitation) -> JoinRequest:
         file = self.layout.executor_token
         return JoinRequest(
             role=self.role,
@@ -119,6 +123,7 @@ class Credentials:
             host=self.installation.host,
             executor_token=file.read_text().strip() if file.exists() else "",
             is_node=self.layout.agent_kubeconfig.exists(),
+            replaces=invitation.replaces,
         )
 
     def _request_node_certificate(self, invitation: Invitation) -> None:

@@ -64,10 +64,10 @@ def describe_installation(
                 f"this machine is installed as {existing.name}",
                 hint="leave out --name; to rename the machine, run `decube uninstall` first",
             )
-    if state and len(state.server_list.servers) > 1 and own != Server(name, host):
+    if state and len(state.server_list.servers) > 1 and own.name != name:
         raise Conflict(
-            f"the other servers know this one as {own.name} at {own.host}",
-            hint="leave out --name and --host; to change them, `decube uninstall --purge` and join",
+            f"the other servers know this one as {own.name}",
+            hint="leave out --name; to change it, `decube uninstall --purge` and join",
         )
     roles = tuple(other for other in UNITS if role in ("server", other) or other in known.roles)
     return Installation(

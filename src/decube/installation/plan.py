@@ -14,19 +14,20 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from decube.agent.bootstrap import has_kubeconfig_server_address, set_kubeconfig_server_address
-from decube.client.join import parse_server_address, pinned_fingerprint
+from decube.client.join import INVITATION_HINT, parse_server_address, pinned_fingerprint
 from decube.installation import releases, server_data, services
 from decube.installation.checks import Finding, check_machine, reject_problems
 from decube.installation.configuration import resolve_settings
 from decube.installation.credentials import Credentials, create_invitation
 from decube.installation.identity import describe_installation
 from decube.installation.layout import CONTAINERD_UNIT, JOB_USER, SERVER_USER, UNITS
+from decube.installation.moving import check_move, fetch_rest_urls, move_step, replace_url_host
 from decube.installation.release_keys import parse_cluster_keys, release_key_steps
 from decube.installation.runtime import runtime_steps
 from decube.installation.server_list import has_server_list, prepare_first_server, read_server_state
 from decube.installation.steps import Step, directory_step, link_step, service_steps, write_file
 from decube.installation.users import user_steps
-from decube.kit.errors import Unauthenticated
+from decube.kit.errors import Invalid, Unauthenticated
 from decube.kit.net.local_addresses import default_route_host, source_for_server
 from decube.kit.release import running_release
 from decube.model.joining import Server
@@ -42,6 +43,9 @@ if TYPE_CHECKING:
     from decube.model.joining import Role
 
 _OWN_TOKEN_TTL_S: Final = 600
+_MOVES_WITH_INSTALL: Final = Finding(
+    "this machine is a server at another address", "`decube install --host ADDRESS` moves it"
+)
 
 
 @dataclass(frozen=True)
@@ -64,6 +68,15 @@ def plan_install(
     """Plan the first server of a cluster, or the repair of any server. Raises `DecubeError`."""
     installation = describe_installation(layout, "server", identity, default_route_host())
     server = resolve_settings(layout, installation, given)
+    state = read_server_state(layout.server_data)
+    has_peers = state is not None and len(state.server_list.servers) > 1
+    own_api, before_move = str(server.settings.orchestrator.address.reachable), []
+    if state and has_peers and state.own.host != installation.host:
+        reject_problems(check_move(layout, state, installation.host))
+        urls = replace_url_host(installation.rest_urls, state.own.host, installation.host)
+        installation = replace(installation, rest_urls=urls)
+        # The server through which it has joined may have moved too.
+        before_move = [_agent_address_step(layout, installation.name, own_api)]
     if not installation.joined:
         rest = server.settings.api.rest.address.reachable
         installation = replace(installation, rest_urls=(f"https://{rest}",))
@@ -77,29 +90,34 @@ def plan_install(
     credentials = Credentials(layout, installation, "server")
 
     def join_itself() -> None:
-        address = str(server.settings.orchestrator.address.reachable)
-        invitation = create_invitation(layout, address, _OWN_TOKEN_TTL_S, installation.name)
+        invitation = create_invitation(layout, own_api, _OWN_TOKEN_TTL_S, installation.name)
         credentials.obtain(invitation, on_wait)
-
-    def is_first_server_prepared() -> bool:
-        state = read_server_state(layout.server_data)
-        return state is not None and state.own == Server(installation.name, installation.host)
 
     units = services.render_units(layout, installation, server)
     steps = [
         *([server_data.restore_step(layout, restore)] if restore else []),
         *release_key_steps(layout.release_keys, identity.release_keys),
         *_machine_steps(layout, installation, server, units),
-        Step(
-            "make this machine the first server",
-            is_first_server_prepared,
-            partial(prepare_first_server, layout.server_data, installation.name, installation.host),
-        ),
+        *before_move,
+        move_step(layout, installation.host)
+        if has_peers
+        else _first_server_step(layout, installation),
         *_server_steps(layout, units),
         Step("register the node and the executor", credentials.are_complete, join_itself),
         *_client_steps(layout, installation, units),
     ]
     return Plan(installation, server, warnings, steps)
+
+
+def _first_server_step(layout: Layout, installation: Installation) -> Step:
+    name, host = installation.name, installation.host
+
+    def is_done() -> bool:
+        state = read_server_state(layout.server_data)
+        return state is not None and state.own == Server(name, host)
+
+    prepare = partial(prepare_first_server, layout.server_data, name, host)
+    return Step("make this machine the first server", is_done, prepare)
 
 
 def plan_join(
@@ -117,6 +135,10 @@ def plan_join(
     reject_problems(_check_membership(credentials, cluster))
     is_worker = "server" not in installation.roles
     is_new_address = is_worker and not _is_same_host(installation.joined, invitation.address)
+    if state := None if is_worker else read_server_state(layout.server_data):
+        is_new_address = state.own.host != installation.host
+        if is_new_address and role != "server":
+            reject_problems([_MOVES_WITH_INSTALL])
     installation, shared_text = replace(installation, joined=invitation.address), ""
     is_listed, keys = True, identity.release_keys
     try:
@@ -144,9 +166,14 @@ def plan_join(
     steps = [
         *release_key_steps(layout.release_keys, keys),
         *_machine_steps(layout, installation, server, units),
-        *([_agent_address_step(layout, installation)] if is_worker else []),
+        *(
+            [_agent_address_step(layout, installation.name, invitation.address)]
+            if is_worker
+            else []
+        ),
         Step(
-            f"join the cluster at {invitation.address}",
+            f"join the cluster at {invitation.address}"
+            + (f", and retire {invitation.replaces}" if invitation.replaces else ""),
             # A server that `decube cluster remove` has removed still has valid credentials.
             lambda: is_listed and credentials.are_complete(),
             partial(credentials.obtain, invitation, on_wait),
@@ -157,17 +184,45 @@ def plan_join(
     return Plan(installation, server, warnings, steps)
 
 
+def plan_following(layout: Layout, address: str) -> Plan:
+    """Plan that a node or executor follows its server to a new address. Raises `DecubeError`.
+
+    It needs no token: the machine keeps its credentials, and trusts only its cluster's CA.
+    """
+    installation = layout.read_installation()
+    if installation is None or "server" in installation.roles:
+        raise Invalid("give either --token or --token-file", field="token", hint=INVITATION_HINT)
+    fingerprints = Credentials(layout, installation, "node").known_clusters()
+    urls = fetch_rest_urls(address, fingerprints, installation.rest_urls)
+    installation = replace(installation, joined=address, rest_urls=urls)
+    units = services.render_units(layout, installation)
+    steps = [
+        _record_step(layout, installation),
+        _agent_address_step(layout, installation.name, address),
+        *_client_steps(layout, installation, units),
+    ]
+    return Plan(installation, None, [], steps)
+
+
+def _record_step(layout: Layout, installation: Installation) -> Step:
+    return Step(
+        f"write {layout.record}",
+        lambda: layout.read_installation() == installation,
+        partial(layout.write_installation, installation),
+    )
+
+
 def _is_same_host(joined: str, address: str) -> bool:
     return bool(joined) and parse_server_address(joined).host == parse_server_address(address).host
 
 
-def _agent_address_step(layout: Layout, installation: Installation) -> Step:
+def _agent_address_step(layout: Layout, name: str, address: str) -> Step:
     """Return the step that lets a node follow its server to a new address."""
-    file, address = layout.agent_kubeconfig, installation.joined
+    file = layout.agent_kubeconfig
     return Step(
         f"point the agent at {address}",
         lambda: not file.exists() or has_kubeconfig_server_address(address, file),
-        partial(set_kubeconfig_server_address, address, installation.name, file),
+        partial(set_kubeconfig_server_address, address, name, file),
     )
 
 
@@ -227,11 +282,7 @@ def _machine_steps(
             partial(releases.select_release, layout, directory),
         )
         yield link_step(layout.command, layout.program(installation))
-    yield Step(
-        f"write {layout.record}",
-        lambda: layout.read_installation() == installation,
-        partial(layout.write_installation, installation),
-    )
+    yield _record_step(layout, installation)
     if installation.roles != ("node",):
         yield from user_steps(layout, server.location_directories() if server else ())
     if server:

@@ -40,6 +40,8 @@ class ServerState(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     server_list: ServerList
     failed_conversions: int = 0
     conversion_error: str = ""
+    previous_hosts: tuple[str, ...] = ()
+    """The hosts by which the other servers may still know this one, after its address changed."""
 
     def __repr__(self) -> str:
         return f"ServerState({self.own}, {self.backend}, {self.server_list})"
@@ -113,6 +115,30 @@ def prepare_first_server(directory: Path, name: str, host: str) -> ServerState:
     state = replace(state, own=own, server_list=state.server_list.with_servers(own))
     write_server_state(directory, state)
     return state
+
+
+def move_server(directory: Path, host: str) -> None:
+    """Give one of several servers another host. It tells the others when it has restarted.
+
+    The list keeps its generation, so that it undoes no change that this server has missed.
+    Raises `Denied` and `Corrupt`.
+    """
+    if (state := read_server_state(directory)) is None or state.own.host == host:
+        return
+    previous = tuple({state.own.host, *state.previous_hosts} - {host})
+    state = replace(state, own=Server(state.own.name, host), previous_hosts=previous)
+    servers = with_moved_server(state.server_list, state).servers
+    write_server_state(
+        directory, replace(state, server_list=replace(state.server_list, servers=servers))
+    )
+
+
+def with_moved_server(listed: ServerList, state: ServerState) -> ServerList:
+    """Return a list with this server's new host, if it has this server at a previous one."""
+    previous = {Server(state.own.name, host) for host in state.previous_hosts}
+    return listed.with_servers(
+        *(state.own if server in previous else server for server in listed.servers)
+    )
 
 
 def prepare_joining_server(directory: Path, request: JoinRequest, response: JoinResponse) -> None:

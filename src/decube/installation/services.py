@@ -59,6 +59,9 @@ def find_server_problem(layout: Layout) -> str:
     """
     if is_server_waiting(layout):
         return ""
+    state = read_server_state(layout.server_data)
+    if state is not None and state.backend == "cluster" and state.previous_hosts:
+        return "the other servers do not know its new address yet"
     health = LocalServer(layout.server_data, _TIMEOUT_S).client().health({"exclude": "NOSPACE"})
     return str(health.get("reason", ""))
 

@@ -1,4 +1,4 @@
-"""The messages with which a machine joins a cluster, and the list of a cluster's servers."""
+"""The messages with which a machine joins a cluster and is retired, and the list of servers."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ Role = Literal["server", "node", "executor"]
 
 JOIN_ROUTE: Final = "/decube/v1/join/"
 """On the port of the Kubernetes API, followed by the role."""
+RETIREMENTS_ROUTE: Final = "/decube/v1/retirements/"
+"""On the same port, followed by the name of the machine to remove and lock out."""
 SERVERS_MAX: Final = 5
 MEMBERS_MIN: Final = 3
 """Fewer servers do not form an etcd cluster: two members are less available than one."""
@@ -49,6 +51,8 @@ class JoinRequest(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omi
     host: str
     executor_token: str = ""
     is_node: bool = False
+    replaces: str = ""
+    """The name of a dead machine, which is retired first."""
 
     def __repr__(self) -> str:
         return f"JoinRequest({self.role}, {self.name}, {self.host})"
@@ -72,6 +76,39 @@ class JoinResponse(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     server_list: ServerList = ServerList()
     waits_for: str = ""
     """For a server: why it will not serve yet."""
+    replaced: str = ""
+    """The request's `replaces`. Servers of earlier releases ignore that."""
 
     def __repr__(self) -> str:
         return f"JoinResponse({', '.join(self.kubernetes_addresses)})"
+
+
+class RetirementRequest(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
+    """`allows_unknown` also accepts a name that the cluster has no trace of."""
+
+    allows_unknown: bool = False
+
+
+class Retirement(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """What a machine was in the cluster before its retirement. A dry run finds the same."""
+
+    name: str
+    was_retired: bool = False
+    """Whether a machine with this name was retired before."""
+    is_server: bool = False
+    remaining_servers: int = 0
+    is_node: bool = False
+    is_ready: bool = False
+    pods: int = 0
+    is_executor: bool = False
+    """Whether its executor is connected."""
+    tokens: tuple[str, ...] = ()
+    """The ids of the bearer tokens of its users."""
+    join_tokens: tuple[str, ...] = ()
+    """The ids of the join tokens that admit its name."""
+
+    @property
+    def is_known(self) -> bool:
+        """Whether the cluster has a trace of the machine."""
+        roles = (self.is_server, self.is_node, self.is_executor)
+        return self.was_retired or any(roles) or bool(self.pods or self.tokens)

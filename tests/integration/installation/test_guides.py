@@ -131,13 +131,6 @@ def test_the_guides_on_operating_three_machines(
     review = Guide("upgrade-from-a9347073.md", tmp_path)
     assert "bob" in review.run("decube access tokens list", first)
 
-    machines[1].cut_power()
-    guide.placeholders["m2"] = machines[1].name
-    wait_until(lambda: machines[1].name not in ready_nodes(machines[0]), "it is dead", 300)
-    remove_server, delete_node = guide.commands("sudo decube cluster remove")
-    first.run(f"{remove_server} --yes; {delete_node}")
-    assert machines[1].name not in first.run("decube get nodes").split()
-
 
 def test_the_guides_on_releases_and_the_doctor(lab: Lab, download: Release, tmp_path: Path) -> None:
     trial, server = RootShell(lab.add(), download.archive), RootShell(lab.add(), download.deb)

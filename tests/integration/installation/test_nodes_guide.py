@@ -137,12 +137,11 @@ def add_and_remove_a_node(guide: Guide, server: RootShell, worker: RootShell) ->
     stop_agent = start(worker, printed)
     expect(server, f"kubectl get node {worker.machine.name}", " Ready")
 
-    drain, reset, delete = guide.commands("kubectl drain")
-    server.run(drain)
-    worker.run(stop_agent)
+    retire, reset = guide.commands("decube nodes retire")
     guide.run("kubectl taint", server)
+    server.run(retire)
+    worker.run(stop_agent)
     worker.run(f"{reset} --yes")
-    server.run(delete)
     assert worker.machine.name not in server.run("kubectl get nodes").split()
 
 

@@ -96,9 +96,9 @@ def test_nodes_and_executors_join_with_their_own_tokens(lab: Lab, release: Relea
     token = create_token(server, "--as executor")
     assert join(worker, source, server, "executor", token)["roles"] == ["node", "executor"]
     wait_until(lambda: "m2" in executors(server), "the executor has connected")
-    assert "decube delete node m2" in worker.run("decube uninstall")
+    assert "decube nodes retire m2" in worker.run("decube uninstall")
 
-    server.run("decube delete node m2")
+    server.run("decube nodes retire m2 --now --yes")
     install(worker, source)
     done = worker.attempt(command, create_token(server))
     assert "another cluster" in done.stderr

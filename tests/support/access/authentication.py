@@ -85,7 +85,7 @@ class Server:
             while self.clock.sleepers < self.tasks:  # noqa: ASYNC110 - a clock has no event
                 await asyncio.sleep(0)
         now = await self.store.range(RangeRequest(range=TOKENS.scope()))
-        for cache in (self.tokens.cache, self.keys.cache):
+        for cache in self.authenticator.caches:
             await cache.wait_until(now.revision)
 
 

@@ -82,6 +82,7 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "": "it needs two clusters; see tests/integration/transfer/test_kubernetes.py",
     },
     "jobs.md": {"decube jobs runs --state in_doubt": "its commands are alternatives for one run"},
+    "machines.md": {"": "run by tests/integration/installation/test_machines.py"},
     "nodes.md": {
         "kubectl get csinodes": "see tests/integration/containers/test_csi_programs.py",
     },

@@ -110,6 +110,20 @@ class MachineNetwork:
         except OSError:
             return False
 
+    def change_address(self, address: str) -> None:
+        """Replace the machine's IPv4 address by another one of the switch."""
+        with self.entered():
+            _ip(f"address delete {self.address}/24 dev eth0")
+            _add_addresses("eth0", [address])
+            _ip(f"route replace default via {address.rpartition('.')[0]}.254")
+        self.address = address
+
+    def routes(self, selector: str) -> list[str]:
+        """Return the lines of `ip route show`."""
+        with self.entered():
+            command = ["ip", "route", "show", *selector.split()]
+            return subprocess.check_output(command, text=True).splitlines()
+
     def cut_to(self, others: Iterable[str]) -> None:
         """Lose all packets from this machine to these addresses."""
         with self.entered():

@@ -5,8 +5,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.installation.layout import Layout
-from decube.installation.server_list import ServerState, has_server_list, write_server_state
+from decube.installation.moving import check_move
+from decube.installation.server_list import (
+    ServerState,
+    has_server_list,
+    move_server,
+    read_server_state,
+    with_moved_server,
+    write_server_state,
+)
 from decube.installation.services import is_server_waiting
+from decube.keyring.sources import new_secret
 from decube.model.joining import Server, ServerList
 
 if TYPE_CHECKING:
@@ -35,3 +44,21 @@ def test_a_server_that_missed_its_removal_does_not_count_as_listed(tmp_path: Pat
     directory = second_of_two(tmp_path).server_data
     assert has_server_list(directory, TWO)
     assert not has_server_list(directory, TWO.with_servers(FIRST).with_servers(FIRST, OWN))
+
+
+def test_a_moved_server_changes_only_its_own_earlier_entry(tmp_path: Path) -> None:
+    old, other = Server("m1", "10.0.0.1"), Server("m2", "10.0.0.2")
+    listed = ServerList((old, other), 4)
+    write_server_state(
+        tmp_path,
+        ServerState(own=old, backend="cluster", peer_secret=new_secret(), server_list=listed),
+    )
+    move_server(tmp_path, "10.0.0.8")
+    move_server(tmp_path, "10.0.0.9")
+    state, new = read_server_state(tmp_path), Server("m1", "10.0.0.9")
+    assert state is not None
+    assert (state.own, state.server_list) == (new, ServerList((new, other), 4))
+    assert with_moved_server(listed, state) == ServerList((new, other), 5)
+    replaced = ServerList((other, Server("m1", "10.0.0.3")), 6)
+    assert with_moved_server(replaced, state) == replaced
+    assert "m2 has the address" in next(check_move(Layout(tmp_path), state, other.host)).problem

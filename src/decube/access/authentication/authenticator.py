@@ -22,6 +22,7 @@ from decube.access.authentication.jwt import TOKEN_LENGTH_MAX, parse_jwt, token_
 from decube.access.authentication.signed_tokens.service import ISSUER, SignedTokens
 from decube.access.authentication.token_cache import HeaderCache, VerifiedTokenCache
 from decube.access.freshness import FreshnessChecker
+from decube.access.retired_machines import Retired, RetiredMachines
 from decube.access.run_tokens import RunTokenHooks
 from decube.access.users import ANONYMOUS
 from decube.kit.clock import SystemClock
@@ -77,7 +78,8 @@ class Authenticator:
         self._headers = HeaderCache(self.tokens.cache, self.signed.keys.cache)
         self._limiter = FailureLimiter(clock)
         self._last_use = LastUseRecorder(self.tokens.objects, clock)
-        self.caches = (self.tokens.cache, self.signed.keys.cache)
+        self._retired = RetiredMachines(store, clock)
+        self.caches = (self.tokens.cache, self.signed.keys.cache, self._retired.cache)
         self._freshness = FreshnessChecker(store, self.caches, staleness_s_max, clock)
 
     def authenticate(self, credentials: RequestCredentials) -> User | Awaitable[User]:
@@ -121,7 +123,8 @@ class Authenticator:
         if jwt.string_claim("iss") != ISSUER:
             raise token_error("it was not signed by DeCube")
         verified = self.signed.verify(jwt, audience)
-        return (verified or await self.signed.verify_uncached(jwt, audience)).user
+        verified = verified or await self.signed.verify_uncached(jwt, audience)
+        return self._retired.check(verified.user)
 
     async def run(self) -> None:
         """Watch tokens and keys in the store, and refresh issuers' keys, until cancelled."""
@@ -130,6 +133,7 @@ class Authenticator:
             tasks.create_task(self.tokens.unstored.run())
             tasks.create_task(self.signed.keys.cache.run())
             tasks.create_task(self.signed.keys.run())
+            tasks.create_task(self._retired.cache.run())
             tasks.create_task(self._freshness.run())
             tasks.create_task(self._last_use.run())
             tasks.create_task(self.issuers.run())
@@ -179,7 +183,7 @@ class Authenticator:
             self._record_failure(error, address)
             raise
         self._verified.add(token, verified)
-        return verified.user
+        return self._retired.check(verified.user)
 
     async def _user_of_run(self, token: str) -> User:
         """Return the user of a run's token, which is never cached: it ends with its run.
@@ -203,7 +207,8 @@ class Authenticator:
                     "access control"
                 )
             self._last_use.record(user.credential)
-        return user
+            return user
+        return self._retired.check(user)
 
     def _throttle_reads(self, address: str) -> None:
         """Reject an address with many failed authentications before it causes a store read."""
@@ -213,6 +218,8 @@ class Authenticator:
     def _record_failure(self, error: Unauthenticated, address: str) -> None:
         """Count a failed authentication. Raises `Exhausted` if the address had too many."""
         error.details = {"reason": "credentials", **error.details}
+        if isinstance(error, Retired):  # It guesses nothing, and must learn why it is rejected.
+            return
         self._limiter.count(address)
         if wait_s := math.ceil(self._limiter.wait_s(address)):
             raise Exhausted(

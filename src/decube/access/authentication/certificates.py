@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from decube.access.users import User, groups_of_user, user_name_error
-from decube.kit.crypto.certificates import certificate_info, subject_of
+from decube.access.users import NODE_PREFIX, User, groups_of_user, user_name_error
+from decube.kit.crypto.certificates import certificate_info, generation_of, subject_of
 from decube.kit.errors import Unauthenticated
 from decube.kit.working_set import WorkingSetCache
 
@@ -67,6 +67,10 @@ def _parse_certificate_user(der: bytes) -> User:
         method="certificate",
         credential=f"sha256:{info.fingerprint}",
         expires_at_s=info.not_after.timestamp(),
+        # A node can renew its certificate, so its age proves nothing.
+        generation=generation_of(certificate)
+        if names[0].startswith(NODE_PREFIX)
+        else int(info.not_before.timestamp()),
     )
 
 

@@ -145,13 +145,14 @@ class ApiServerAccessControl:
 
     def authorize_node_credential_issuance(self, user: User) -> None:
         """Require cluster-admin to issue join tokens or node certificates. Raises `StatusError`."""
+        self.require_cluster_admin(user, "issue credentials for nodes")
+
+    def require_cluster_admin(self, user: User, action: str) -> None:
+        """Raise `StatusError` unless a user may do everything."""
         try:
             self._guard.check(user, _EVERYTHING)
         except (Denied, Unauthenticated) as error:
-            message = (
-                f'User "{user.name}" cannot issue credentials for nodes: that needs the role '
-                "cluster-admin"
-            )
+            message = f'User "{user.name}" cannot {action}: that needs the role cluster-admin'
             raise StatusError("Forbidden", message) from error
 
     async def authorize_join_token_secret_write(

@@ -2,13 +2,17 @@
 
 This module verifies the token and that the node name is free. The `MachineRegistrar` registers the
 machine as a job executor or a control plane server. `?dryRun=All` runs only the checks.
+
+A machine that replaces a dead one retires it first, which needs a token for servers.
 """
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 import msgspec
+from msgspec.structs import replace
 
 from decube.apiserver.http.responses import Response, json_response
 from decube.apiserver.identity.join_tokens import audit_user_of_join_token
@@ -21,6 +25,7 @@ from decube.kube.nodes import ready_condition_status
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from decube.apiserver.handlers.retirement import MachineRemover, RetirementHandler
     from decube.apiserver.http.request import ApiRequest
     from decube.apiserver.identity.join_tokens import JoinTokenManager
     from decube.model.joining import JoinRequest, JoinResponse, Role
@@ -29,6 +34,19 @@ if TYPE_CHECKING:
 
 class MachineRegistrar(Protocol):
     """Registers a machine added by `decube join`, to run DeCube's jobs or the control plane."""
+
+    @property
+    def remover(self) -> MachineRemover:
+        """What retires the machines that this has registered."""
+        ...
+
+    def is_server_running(self, name: str) -> bool:
+        """Return whether a server with this name has renewed its lease."""
+        ...
+
+    async def has_joined(self, machine: JoinRequest) -> bool:
+        """Return whether a machine has a valid token of the executor with its name."""
+        ...
 
     async def reserve_labels(self, labels: Mapping[str, str]) -> None:
         """Keep executors from claiming labels that a join token grants. Raises `Invalid`."""
@@ -54,8 +72,13 @@ class MachineJoinHandler:
     """Serves the requests of `decube join`, which adds a machine to the cluster."""
 
     def __init__(
-        self, tokens: JoinTokenManager, listers: ObjectLister, registrar: MachineRegistrar
+        self,
+        tokens: JoinTokenManager,
+        listers: ObjectLister,
+        registrar: MachineRegistrar,
+        retirements: RetirementHandler,
     ) -> None:
+        self._retirements = retirements
         self._tokens = tokens
         self._listers = listers
         self._registrar = registrar
@@ -65,25 +88,51 @@ class MachineJoinHandler:
         request.object_name = machine.name
         token_role, labels = await self._tokens.verify_token(token, machine.name, machine.role)
         request.user = audit_user_of_join_token(token)
-        dry_run = request.query.get("dryRun", "")
-        if dry_run not in ("", "All"):
-            raise bad_request('dryRun must be "All"')
+        dry_run, replaced = is_dry_run(request), machine.replaces
+        machine = await self._validate_replacement(machine)
         # This only fails early. The route for certificates guards the node's name.
-        if machine.role != "executor" and not machine.is_node:
+        if machine.role != "executor" and not machine.is_node and machine.replaces != machine.name:
             await self._reject_node_name_in_use(machine, token_role)
+        user = request.user
+        register = partial(
+            self._registrar.register, token_user=user.name, token_role=token_role, labels=labels
+        )
         try:
-            response = await self._registrar.register(
-                machine,
-                token_user=request.user.name,
-                token_role=token_role,
-                labels=labels,
-                dry_run=bool(dry_run),
-            )
+            if machine.replaces and not dry_run:
+                await register(machine, dry_run=True)
+                await self._retirements.retire(
+                    replaced,
+                    user.name,
+                    kept_token=user.credential,
+                    keeps_node=replaced == machine.name,  # with its labels and taints
+                )
+                machine = replace(machine, replaces="")
+            response = await register(machine, dry_run=dry_run)
         except AlreadyExists as error:
             raise StatusError("AlreadyExists", error.message) from error
         except Conflict as error:
             raise StatusError("Conflict", error.message) from error
-        return json_response(msgspec.to_builtins(response))
+        return json_response(msgspec.to_builtins(replace(response, replaced=replaced)))
+
+    async def _validate_replacement(self, machine: JoinRequest) -> JoinRequest:
+        """Return the request, without `replaces` if that is done. Raises `StatusError`."""
+        if not (name := machine.replaces):
+            return machine
+        if machine.role != "server":
+            raise bad_request("only a server replaces another machine")
+        if name == machine.name and await self._registrar.has_joined(machine):
+            return replace(machine, replaces="")
+        # The client waits after a conflict, until the cluster has noticed a recent death.
+        node = await self._listers.get_from_store(NODES, "", name)
+        is_ready = node is not None and ready_condition_status(node) == "True"
+        if is_ready or self._registrar.is_server_running(name):
+            message = f'"{name}" is still alive: `decube nodes retire {name}` removes a living one'
+            raise StatusError("Conflict", message)
+        found = await self._retirements.inspect(name)
+        if not found.is_known:
+            raise bad_request(f'no machine is called "{name}": see `decube cluster status`')
+        is_gone = name != machine.name and not replace(found, was_retired=False).is_known
+        return replace(machine, replaces="") if is_gone else machine
 
     async def _reject_node_name_in_use(self, machine: JoinRequest, token_role: Role) -> None:
         node = await self._listers.get_from_store(NODES, "", machine.name)
@@ -101,3 +150,11 @@ class MachineJoinHandler:
         if ready_condition_status(node) == "True":
             message = f'node "{machine.name}" is still ready: only a dead one can be replaced'
             raise StatusError("Conflict", message)
+
+
+def is_dry_run(request: ApiRequest) -> bool:
+    """Return whether a request has `?dryRun=All`. Raises `StatusError`."""
+    dry_run = request.query.get("dryRun", "")
+    if dry_run not in ("", "All"):
+        raise bad_request('dryRun must be "All"')
+    return bool(dry_run)

@@ -6,6 +6,7 @@ POST node-tokens            a new join token; for cluster-admins
 POST node-certificates      a client certificate, for a join token or to renew the node's own
 POST kubelet-certificates   the serving certificate of a node's kubelet API
 POST join/ROLE              register a machine as node, executor or server; needs a join token
+POST retirements/NAME       remove a machine and lock it out; for cluster-admins
 """
 
 from __future__ import annotations
@@ -16,7 +17,8 @@ from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 import msgspec
 
 from decube.access.users import ANONYMOUS, User
-from decube.apiserver.handlers.machine_join import MachineJoinHandler, MachineRegistrar
+from decube.apiserver.handlers.machine_join import MachineJoinHandler, MachineRegistrar, is_dry_run
+from decube.apiserver.handlers.retirement import RetirementHandler
 from decube.apiserver.http.responses import Response, json_response, path_not_found_error
 from decube.apiserver.identity.join_tokens import (
     TTL_S_MAX,
@@ -28,7 +30,7 @@ from decube.kube.errors import StatusError, bad_request
 from decube.kube.kinds import SERVICE_CIDRS
 from decube.kube.node_users import node_name_of_user
 from decube.kube.validation.formats import subdomain
-from decube.model.joining import JOIN_ROUTE, JoinRequest, Role
+from decube.model.joining import JOIN_ROUTE, RETIREMENTS_ROUTE, JoinRequest, RetirementRequest, Role
 
 if TYPE_CHECKING:
     from decube.apiserver.auth.access_control import ApiServerAccessControl
@@ -89,7 +91,13 @@ class NodeJoinHandler:
             registry, listers, clock, lambda: certificates.ca_fingerprint
         )
         self._registrar = registrar
-        self._machines = registrar and MachineJoinHandler(self._tokens, listers, registrar)
+        self._machines: MachineJoinHandler | None = None
+        self._retirements: RetirementHandler | None = None
+        if registrar is not None:
+            self._retirements = RetirementHandler(
+                self._tokens, registry, listers, registrar.remover
+            )
+            self._machines = MachineJoinHandler(self._tokens, listers, registrar, self._retirements)
 
     async def handle(self, request: ApiRequest) -> Response:
         """Serve a join, or a request for a join token or a certificate. Raises `StatusError`."""
@@ -104,13 +112,32 @@ class NodeJoinHandler:
             return await self._issue_kubelet_client_cert(request)
         if route == ("POST", "kubelet-certificates"):
             return await self._issue_kubelet_serving_cert(request)
+        return await self._join_or_retire(request)
+
+    async def _join_or_retire(self, request: ApiRequest) -> Response:
         if self._machines and request.method == "POST" and request.path.startswith(JOIN_ROUTE):
             if not (token := bearer_token(request.header(b"authorization"))):
                 raise StatusError("Unauthorized", "the request needs a join token")
             return await self._machines.handle(
                 request, token, await _read_machine_join_request(request)
             )
+        is_retirement = request.method == "POST" and request.path.startswith(RETIREMENTS_ROUTE)
+        if self._retirements and is_retirement:
+            return await self._retire_machine(self._retirements, request)
         raise path_not_found_error()
+
+    async def _retire_machine(self, handler: RetirementHandler, request: ApiRequest) -> Response:
+        name = request.object_name = request.path.removeprefix(RETIREMENTS_ROUTE)
+        user = await self._access.authenticate_request(request)
+        self._access.require_cluster_admin(user, "retire machines")
+        _validate_node_name(name)
+        body = _decode_request_body(await request.read_body() or b"{}", RetirementRequest)
+        dry_run, found = is_dry_run(request), await handler.inspect(name)
+        if not dry_run:
+            if not (found.is_known or body.allows_unknown):
+                raise StatusError("NotFound", f'no machine is called "{name}"')
+            await handler.retire(name, user.name)
+        return json_response(msgspec.to_builtins(found))
 
     async def _create_join_token(self, request: ApiRequest) -> Response:
         self._access.authorize_node_credential_issuance(
@@ -136,9 +163,11 @@ class NodeJoinHandler:
         body = _decode_request_body(content, _KubeletClientCertRequest)
         _validate_node_name(body.node)
         request.object_name = body.node
+        # Before the token is verified: a retirement deletes that, and then raises the generation.
+        generation = await self._registrar.remover.generation(body.node) if self._registrar else 0
         if user is None:
             is_same = self._certificates.csr_key_matches_certificate(
-                body.node, body.request, body.previous
+                body.node, body.request, body.previous, generation
             )
             await self._tokens.authorize_node_certificate_request(
                 token, body.node, is_rejoining=is_same
@@ -151,7 +180,10 @@ class NodeJoinHandler:
             if request.impersonator is not None:
                 # The certificate would outlive the permission to impersonate.
                 self._access.authorize_node_credential_issuance(request.impersonator)
-        certificate = self._certificates.sign(body.node, body.request, self._clock.now())
+            elif user.method != "token":
+                generation = user.generation  # The node may have been retired a moment ago.
+        now = self._clock.now()
+        certificate = self._certificates.sign(body.node, body.request, now, generation)
         return json_response({"certificate": certificate}, _CREATED)
 
     async def _issue_kubelet_serving_cert(self, request: ApiRequest) -> Response:
@@ -195,6 +227,8 @@ async def _read_machine_join_request(request: ApiRequest) -> JoinRequest:
     if request.path != JOIN_ROUTE + machine.role:
         raise bad_request(f"the role {machine.role} is not the one in the path")
     _validate_node_name(machine.name)
+    if machine.replaces:
+        _validate_node_name(machine.replaces)
     return machine
 
 

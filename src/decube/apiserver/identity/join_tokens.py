@@ -150,6 +150,27 @@ class JoinTokenManager:
         pairs = (label.partition("=") for label in stored.labels.split())
         return JoinGrant(stored.role, {key: value for key, _, value in pairs})
 
+    async def ids_admitting(self, name: str) -> list[str]:
+        """Return the ids of the valid tokens with which a machine of this name could join."""
+        return [
+            name_of(secret).removeprefix(_NAME_PREFIX)
+            for secret in await self._listers.list_objects(SECRETS, _NAMESPACE)
+            if (stored := _decode_join_token_secret(secret))
+            and name_of(secret).startswith(_NAME_PREFIX)
+            and stored.node in ("", name)
+            and stored.expires > self._clock.now()
+        ]
+
+    async def revoke(self, token_id: str) -> None:
+        """Delete a token, if it exists. Raises `StatusError`."""
+        try:
+            await self._registry.delete(
+                SECRETS, _NAMESPACE, _NAME_PREFIX + token_id, DeleteOptions()
+            )
+        except StatusError as error:
+            if error.reason != "NotFound":
+                raise
+
     async def _delete_expired_tokens(self) -> None:
         """Delete expired tokens. Errors are only logged: they must not prevent new tokens."""
         for secret in await self._listers.list_objects(SECRETS, _NAMESPACE):

@@ -15,7 +15,12 @@ from cryptography.x509.oid import NameOID
 
 from decube.apiserver.identity.files import derive_cluster_ca, derive_kubelet_ca
 from decube.kit.crypto.ca import WRONG_TIME_ZONE, LeafRequest, Validity, sign_public_key
-from decube.kit.crypto.certificates import fingerprint_of, read_certificates, read_csr
+from decube.kit.crypto.certificates import (
+    fingerprint_of,
+    generation_of,
+    read_certificates,
+    read_csr,
+)
 from decube.kit.errors import Invalid
 from decube.kube.errors import bad_request
 from decube.kube.node_users import NODE_USER_PREFIX, NODES_GROUP
@@ -65,10 +70,15 @@ class NodeCertificateSigner:
         """The fingerprint of the CA certificate, which is part of each join token."""
         return fingerprint_of(self._certificate_authority.certificate)
 
-    def sign(self, node: str, request: str, now: datetime) -> str:
+    def sign(self, node: str, request: str, now: datetime, generation: int = 0) -> str:
         """Issue a node's client certificate for the key of a CSR. Raises `StatusError`."""
         leaf = LeafRequest(
-            f"{NODE_USER_PREFIX}{node}", (), server=False, client=True, groups=(NODES_GROUP,)
+            f"{NODE_USER_PREFIX}{node}",
+            (),
+            server=False,
+            client=True,
+            groups=(NODES_GROUP,),
+            generation=generation,
         )
         return _sign_node_csr(self._certificate_authority, leaf, request, now)
 
@@ -92,8 +102,13 @@ class NodeCertificateSigner:
         )
         return _sign_node_csr(derive_kubelet_ca(self._secret).signer(), leaf, request, now)
 
-    def csr_key_matches_certificate(self, node: str, request: str, previous: str) -> bool:
-        """Return whether a CSR has the same key as `previous`, an earlier certificate of a node."""
+    def csr_key_matches_certificate(
+        self, node: str, request: str, previous: str, generation: int = 0
+    ) -> bool:
+        """Return whether a CSR has the same key as `previous`, an earlier certificate of a node.
+
+        One of an earlier generation is that of a retired machine, and proves nothing.
+        """
         try:
             certificate = read_certificates(previous.encode())[0]
             certificate.verify_directly_issued_by(self._certificate_authority.certificate)
@@ -102,7 +117,8 @@ class NodeCertificateSigner:
             return False
         names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
         is_node = [name.value for name in names] == [f"{NODE_USER_PREFIX}{node}"]
-        return is_node and key == certificate.public_key()
+        is_current = generation_of(certificate) >= generation
+        return is_node and is_current and key == certificate.public_key()
 
     @cached_property
     def _certificate_authority(self) -> CertificateAuthority:

@@ -1,4 +1,4 @@
-"""`decube nodes`: creates the tokens with which machines join the cluster."""
+"""`decube nodes`: lists and retires machines, and creates the tokens with which they join."""
 
 import asyncio
 import shlex
@@ -29,9 +29,10 @@ if TYPE_CHECKING:
 
 _API_ENDPOINT_SLICE_PATH = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes"
 app = App(
-    name="nodes", help="List the machines of the cluster, and let more join.", version_flags=[]
+    name="nodes", help="List the machines of the cluster, add and retire them.", version_flags=[]
 )
 app.command("decube.cli.orchestrator.get:list_nodes", name="list")
+app.command("decube.cli.agent.retire:retire", name="retire")
 token_app = App(name="token", help="Tokens with which machines join.", version_flags=[])
 app.command(token_app)
 

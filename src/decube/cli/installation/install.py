@@ -91,7 +91,8 @@ def install(
     The machine becomes a server, a node and an executor, with TLS and access
     control. The command checks the machine first, and ends with the command that
     joins further machines. Repeat it to complete an interrupted installation, or
-    to apply a change of /etc/decube/config.yaml. It needs root.
+    to apply a change of /etc/decube/config.yaml. On any server, --host changes
+    its address. It needs root.
 
     For example:
 

@@ -37,6 +37,9 @@ def join(
         Literal["server", "node", "executor"],
         Parameter(name="--as", help="A node runs pods, an executor jobs. A server is both, too."),
     ] = "node",
+    replace: Annotated[
+        str, Parameter(help="The dead server whose place this one takes; it is locked out.")
+    ] = "",
     name: Name = "",
     host: Host = "",
     public_ip: PublicIp = "",
@@ -49,22 +52,27 @@ def join(
 
     The token identifies the cluster, so no file needs to be copied. With three
     servers, any one may fail. Repeat the command to complete an interrupted join,
-    to add a role, or to follow a server to its new address. It needs root.
+    or to add a role. Without a token, a node or executor follows its server to a
+    new address. It needs root.
     A machine without release keys gets those of the server.
 
     For example:
 
         decube join 10.0.0.1 --token TOKEN
         decube join 10.0.0.1 --token TOKEN --as server
+        decube join 10.0.0.1 --token TOKEN --as server --replace m2
         decube join 10.0.0.1 --token-file - --as executor < token.txt
     """
     from decube.cli.installation.execution import changing_machine, execute_plan, report_wait
     from decube.installation.credentials import Invitation
     from decube.installation.identity import Identity
-    from decube.installation.plan import plan_join
+    from decube.installation.layout import Layout
+    from decube.installation.plan import plan_following, plan_join
     from decube.installation.release_keys import read_key_options
 
-    invitation = Invitation(address, _read_token(token, token_file))
+    if replace and role != "server":
+        hint = f"for a node or executor, run `decube nodes retire {replace}` and then join"
+        raise Invalid("--replace needs --as server", field="replace", hint=hint)
     identity = Identity(
         name=name,
         host=host,
@@ -72,21 +80,24 @@ def join(
         containerd=containerd,
         release_keys=read_key_options(release_keys),
     )
+    has_only_address = not (token or token_file) and role == "node" and identity == Identity()
+    follows = has_only_address and Layout().record.exists()
+    token = "" if follows else _read_token(token, token_file)
     with changing_machine("join", _WITHOUT_SYSTEMD[role].format(address=address)) as layout:
-        plan = plan_join(layout, role, identity, invitation, report_wait)
+        if follows:
+            plan = plan_following(layout, address)
+        else:
+            invitation = Invitation(address, token, replaces=replace)
+            plan = plan_join(layout, role, identity, invitation, report_wait)
         execute_plan(layout, plan, output, dry_run=dry_run)
 
 
 def _read_token(token: str, file: Path | None) -> str:
-    from decube.client.join import pinned_fingerprint
+    from decube.client.join import INVITATION_HINT, pinned_fingerprint
     from decube.client.tokens import validate_token
 
     if bool(token) == bool(file):
-        raise Invalid(
-            "give either --token or --token-file",
-            field="token",
-            hint="`decube nodes token create --as ROLE` on a server prints the whole command",
-        )
+        raise Invalid("give either --token or --token-file", field="token", hint=INVITATION_HINT)
     if file:
         try:
             token = decode(read_input() if str(file) == "-" else file.read_bytes())

@@ -99,13 +99,8 @@ def _membership_advice(layout: "Layout", *, purge: bool, loses_quorum: bool) -> 
     if "server" in roles and state and len(state.server_list.servers) == 1:
         outcome = "is gone, except for snapshots elsewhere" if purge else "is down"
         return [f"This is the only server, so its cluster {outcome}."]
-    commands = {
-        "server": f"decube cluster remove {name}",
-        "node": f"decube delete node {name}",
-        "executor": f"decube access tokens list    # revoke that of the executor {name}",
-    }
     advice = (
         f"The cluster still expects {name}. "
         "Unless it joins again with a token for servers, run on a remaining server:"
     )
-    return [advice, *(f"  {commands[role]}" for role in roles)]
+    return [advice, f"  decube nodes retire {name}"]

@@ -111,6 +111,20 @@ def drain(
     cluster.run(work)
 
 
+async def drain_completely(session: Session, node: str, timeout_s: float) -> None:
+    """Cordon a node, and evict all pods except those of DaemonSets. Raises `DecubeError`."""
+    kinds = await session.kinds()
+    (nodes,), (pods,) = kinds.named("nodes"), kinds.named("pods")
+    patch = {"spec": {"unschedulable": True}}
+    path = nodes.resource.path("", node)
+    await session.api.call("PATCH", path, patch, media_type=STRATEGIC_MERGE_PATCH)
+    options = DrainOptions(ignore_daemonsets=True, delete_emptydir_data=True, force=True)
+    to_evict = plan_drain(await _list_pods_on_node(session, pods, node), options)
+    waits = await _evict_pods(session, pods, to_evict, -1, timeout_s)
+    async for ref in wait_for_conditions(session, waits, "gone", timeout_s):
+        report(f"pod {ref.namespace}/{ref.name} evicted")
+
+
 async def _list_pods_on_node(session: Session, kind: "ApiResource", node: str) -> list["Pod"]:
     pods, _ = await session.api.list(kind.resource, {"fieldSelector": f"spec.nodeName={node}"})
     return cast("list[Pod]", pods)

@@ -50,6 +50,9 @@ class ClusterStage:
         self._node = node
         self._directory = directory
         self._clock = clock
+        registry.remove_server = lambda name, dry_run: self._remove_server(
+            ReplaceRequest(member=name, dry_run=dry_run)
+        )
         self._manager: Manager
 
     async def open_store(self, resources: AsyncExitStack) -> RemoteStore:

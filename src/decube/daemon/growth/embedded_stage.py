@@ -67,6 +67,9 @@ class EmbeddedStage:
         self._backend = backend
         self._directory = directory
         self._clock = clock
+        registry.remove_server = lambda name, dry_run: self._remove_server(
+            ReplaceRequest(member=name, dry_run=dry_run)
+        )
         self._started_s = clock.monotonic_s()
         self._machines: GossipView | None = None
 

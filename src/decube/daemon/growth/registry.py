@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from decube.daemon.growth.member import cluster_size, peer_url
 from decube.daemon.node_state import ServerGrant
-from decube.installation.server_list import write_server_state
+from decube.installation.server_list import with_moved_server, write_server_state
 from decube.keyring.secret_file import SecretLines
 from decube.keyring.sources import (
     SECRET_FILE,
@@ -32,7 +32,7 @@ from decube.model.joining import MEMBERS_MIN, SERVERS_MAX, Server, ServerList
 from decube.store.types import KeyRange, Put, RangeRequest, Txn, has_revision
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
     from pathlib import Path
 
     from decube.installation.server_list import ServerState
@@ -55,6 +55,8 @@ class ServerRegistry:
         self.state = state
         self.store: Store | None = None
         """Set once it is open."""
+        self.remove_server: Callable[[str, bool], Awaitable[object]] | None = None
+        """Set by the stage. Its arguments are the name, and whether it is a dry run."""
         self._directory = directory
         self._encryption = Encryption((state.peer_secret,), "decube.servers")
 
@@ -74,10 +76,14 @@ class ServerRegistry:
             write_server_state(self._directory, changed)
             self.state = changed
 
-    async def admit(self, server: Server, *, dry_run: bool) -> ServerGrant:
-        """List a server, unless it is listed. Raises `Invalid` and `AlreadyExists`."""
+    async def admit(self, server: Server, *, dry_run: bool, without: str = "") -> ServerGrant:
+        """List a server, unless it is listed. Raises `Invalid` and `AlreadyExists`.
+
+        A dry run assumes that the server named `without` has been removed.
+        """
         await self.synchronize()
-        servers = _add_server(self.state.server_list, server)
+        others = (listed for listed in self.servers if listed.name != without)
+        servers = _add_server(self.state.server_list.with_servers(*others), server)
         waits_for = await self._reason_to_wait(server, servers)
         if dry_run:
             return ServerGrant(servers, waits_for)
@@ -85,6 +91,14 @@ class ServerRegistry:
         await self.share_secrets()
         secrets = self._read_secrets().confirmed
         return ServerGrant(self.state.server_list, waits_for, secrets, self.state.peer_secret)
+
+    async def remove(self, name: str, *, dry_run: bool) -> bool:
+        """Remove a server and its member; return whether it was listed. Raises `Conflict`."""
+        await self.synchronize()
+        if self.remove_server is None or all(server.name != name for server in self.servers):
+            return False
+        await self.remove_server(name, dry_run)
+        return True
 
     async def _reason_to_wait(self, server: Server, listed: ServerList) -> str:
         count = len(listed.servers)
@@ -103,12 +117,14 @@ class ServerRegistry:
 
         def merge(stored: ServerList | None) -> ServerList:
             own = self.state.server_list
-            return change(own if stored is None or stored.generation < own.generation else stored)
+            newer = own if stored is None or stored.generation < own.generation else stored
+            return change(with_moved_server(newer, self.state))
 
         merged = await self._update_encrypted(_LIST_KEY, ServerList, merge)
         if merged.generation >= self.state.server_list.generation:
             self.save(server_list=merged)
         await self._share_size(None)
+        self.save(previous_hosts=())
 
     async def _share_size(self, planned: int | None) -> int:
         """Tell the managers of etcd which machines may join, and return the cluster's size.
@@ -210,11 +226,11 @@ def _add_server(current: ServerList, server: Server) -> ServerList:
         if listed is not server and (listed.name == server.name or listed.host == server.host):
             raise AlreadyExists(
                 f'server "{listed.name}" exists at {listed.host}: give this machine another name '
-                f"and address, or run `decube cluster remove {listed.name}` first"
+                f"and address, or add --replace {listed.name} if that one is dead"
             )
     if len(current.servers) >= SERVERS_MAX:
         raise Invalid(
-            f"the cluster has {SERVERS_MAX} servers already: join with --as node, or remove a dead "
-            "server with `decube cluster remove NAME`"
+            f"the cluster has {SERVERS_MAX} servers already: join with --as node, or replace a "
+            "dead server with --replace NAME"
         )
     return current.with_servers(*current.servers, server)

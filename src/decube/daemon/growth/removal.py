@@ -22,6 +22,8 @@ def find_server_to_remove(registry: ServerRegistry, name: str) -> Server:
     if server is None:
         names = ", ".join(server.name for server in registry.servers)
         raise NotFound(f'no server is called "{name}": there are {names}')
+    if len(registry.servers) == 1:
+        raise Conflict(f"{name} is the only server", hint="`decube uninstall` ends its cluster")
     if server == registry.state.own:
         raise Conflict(f"{name} cannot remove itself", hint="run the command on another server")
     return server
@@ -37,7 +39,7 @@ async def remove_from_list(
         )
     steps = (
         f"{server.name} is no longer a server",
-        f"its node stays until `decube delete node {server.name}`",
+        f"its node and executor stay until `decube nodes retire {server.name}`",
     )
     return ChangePlan(steps=steps, done=not dry_run)
 

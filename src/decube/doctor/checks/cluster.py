@@ -144,7 +144,7 @@ def _find_node_problems(node: Node) -> Iterator[Result]:
     view = UserScopedLister(_no_cache, may_read=lambda *_: False, now=after_startup)
     finding = diagnose_node(view, node)
     if finding and finding.severity == "error":
-        remedy = f"{finding.next_step}; if the machine is gone, `decube delete node NODE`"
+        remedy = f"{finding.next_step}; if the machine is gone, `decube nodes retire NODE`"
         yield Result("error", finding.message, remedy)
         return
     if finding:

@@ -72,13 +72,17 @@ class Validity:
 
 @dataclass(frozen=True, slots=True)
 class LeafRequest:
-    """The subject, SANs (`hosts`) and extended key usages of a certificate to issue."""
+    """The subject, SANs (`hosts`) and extended key usages of a certificate to issue.
+
+    A `generation` becomes the subject's `generationQualifier`.
+    """
 
     name: str
     hosts: Sequence[str]
     server: bool
     client: bool
     groups: Sequence[str] = ()
+    generation: int = 0
 
 
 def create_root_ca(name: str, validity: Validity) -> PemKeyPair:
@@ -165,7 +169,7 @@ def sign_public_key(
         purposes.append(ExtendedKeyUsageOID.CLIENT_AUTH)
     builder = (
         _certificate_builder(
-            _x509_subject(request.name, request.groups),
+            _x509_subject(request.name, request.groups, request.generation),
             subject_of(authority.certificate),
             key,
             Validity(validity.now, end - validity.now, validity.backdated),
@@ -211,9 +215,11 @@ def _certificate_builder(
     )
 
 
-def _x509_subject(name: str, groups: Sequence[str] = ()) -> x509.Name:
-    organizations = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, group) for group in groups]
-    return x509.Name([*organizations, x509.NameAttribute(NameOID.COMMON_NAME, name)])
+def _x509_subject(name: str, groups: Sequence[str] = (), generation: int = 0) -> x509.Name:
+    attributes = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, group) for group in groups]
+    if generation:
+        attributes.append(x509.NameAttribute(NameOID.GENERATION_QUALIFIER, str(generation)))
+    return x509.Name([*attributes, x509.NameAttribute(NameOID.COMMON_NAME, name)])
 
 
 def _subject_alt_name(host: str) -> x509.GeneralName:

@@ -13,7 +13,7 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
-from cryptography.x509.oid import ExtendedKeyUsageOID
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from decube.kit.crypto.summary import ValidityPeriod
 
@@ -40,6 +40,7 @@ _PURPOSES: Final = {
     ExtendedKeyUsageOID.CLIENT_AUTH: "client",
     ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE: "any",
 }
+_GENERATION_DIGITS_MAX: Final = 19
 
 
 @dataclass(frozen=True, slots=True)
@@ -238,3 +239,12 @@ def _describe_key_algorithm(key: CertificatePublicKeyTypes) -> str:
     if isinstance(key, ed25519.Ed25519PublicKey):
         return "Ed25519"
     return type(key).__name__.removesuffix("PublicKey")
+
+
+def generation_of(certificate: x509.Certificate) -> int:
+    """Return the number in the subject's `generationQualifier`; 0 without one."""
+    for attribute in subject_of(certificate).get_attributes_for_oid(NameOID.GENERATION_QUALIFIER):
+        text = str(attribute.value)
+        if text.isascii() and text.isdecimal() and len(text) <= _GENERATION_DIGITS_MAX:
+            return int(text)
+    return 0

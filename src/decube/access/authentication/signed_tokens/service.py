@@ -25,7 +25,7 @@ from decube.access.authentication.signed_tokens.types import (
     validate_request,
 )
 from decube.access.authentication.token_cache import VerifiedToken
-from decube.access.users import AUTHENTICATED, User, groups_of_user
+from decube.access.users import AUTHENTICATED, NODE_PREFIX, User, groups_of_user
 from decube.kit.errors import Denied, Unauthenticated
 from decube.store.types import Delete, DeleteResult, Txn
 
@@ -137,13 +137,16 @@ class SignedTokens:
         if token.string_list_claim("aud") != [audience]:
             raise token_error(f"it is for another audience than {audience}")
         labels = (label.partition("=") for label in token.string_list_claim("labels"))
+        name, issued_s = token.string_claim("sub"), token.claims.get("iat", 0)
         user = User(
-            name=token.string_claim("sub"),
+            name=name,
             groups=groups_of_user(token.string_list_claim("groups")),
             method="signed-token",
             credential=token.string_claim("jti"),
             expires_at_s=token.end_s(self._clock.unix_s(), LEEWAY_S),
             executor_labels=tuple((label, value) for label, _, value in labels),
+            # A node could get a certificate with its token's generation.
+            generation=0 if name.startswith(NODE_PREFIX) else int(issued_s),
         )
         return VerifiedToken(user, self, _TokenOrigin(key, token.string_claim("parent")))
 
