@@ -5,13 +5,15 @@ from __future__ import annotations
 import base64
 import json
 import os
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import httpx2
 import pytest
 from tests.support.cli import InnerCli
-from tests.support.orchestrator.charts import chart_archive, chart_repository
+from tests.support.node import QuickEtcd
+from tests.support.orchestrator.charts import HOOK, chart_archive, chart_repository
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.tools import require
 from tests.support.waiting import wait_until
@@ -63,6 +65,15 @@ class Charts:
         token = (self.server.directory / "data" / "local-token").read_text().strip()
         url = f"http://{self.server.rest_address}/api/v1/problems"
         return httpx2.get(url, headers={"Authorization": f"Bearer {token}"}).text
+
+    def arguments_of_helm(self) -> str:
+        """Return the command lines of the processes that work in the server's `helm-runs`."""
+        found, runs = [], self.server.directory / "data" / "helm-runs"
+        for process in Path("/proc").glob("[0-9]*"):
+            with suppress(OSError):
+                if (process / "cwd").readlink().parent == runs:
+                    found.append((process / "cmdline").read_text())
+        return "".join(found)
 
     def values(self, name: str) -> dict[str, Any]:
         return dict(json.loads(self.get("configmap", name)["data"]["values"]))
@@ -120,7 +131,7 @@ def test_a_release_follows_its_inputs_and_survives_a_failed_upgrade(charts: Char
     spec = {
         "valuesContent": "{a: content, b: content, c: content, d: content}",
         "valuesSecrets": [{"name": "shop"}],
-        "set": {"d": "x,y", "count": 3, "tag": "007"},
+        "set": {"d": "x,y", "count": 3, "tag": "007", "list": "{a\\,b,c}", "e.f[0]": ""},
         "failurePolicy": "reinstall",
     }
     config = chart("shop") | {"kind": "HelmChartConfig", "spec": {"values": {"c": "config"}}}
@@ -128,7 +139,15 @@ def test_a_release_follows_its_inputs_and_survives_a_failed_upgrade(charts: Char
     charts.wait_for("shop", "the Secret kube-system/shop does not exist")
     charts.apply(secret("shop", values="{b: secret, c: secret}"))
     charts.wait_for("shop", "deployed as revision 1")
-    values = {"a": "content", "b": "secret", "c": "config", "d": "x,y", "count": 3, "tag": "007"}
+    values: dict[str, object] = {
+        "a": "content",
+        "b": "secret",
+        "c": "config",
+        "d": "x,y",
+        "count": 3,
+        "tag": "007",
+    }
+    values |= {"list": ["a,b", "c"], "e": {"f": [""]}}
     assert charts.values("shop") == values
 
     charts.apply(secret("shop", values="fail: hunter2-hunter2"))
@@ -199,8 +218,10 @@ def test_a_chart_has_only_the_permissions_of_its_writer_and_its_account(charts: 
 
 
 def test_a_release_that_a_crash_left_pending_recovers(charts: Charts) -> None:
-    charts.apply(chart("slow", values={"hang": True}))
+    charts.apply(chart("slow", values={"hang": True}, set={"password": "hunter2"}))
     wait_until(lambda: charts.get("job", "slow"), "Helm waits for its hook")
+    assert "password" in (arguments := charts.arguments_of_helm())
+    assert "hunter2" not in arguments
     charts.apply(chart("slow", values={"hang": False}))
     charts.server.kill()
     left = list((charts.server.directory / "data").glob("helm-runs/*/kubeconfig"))
@@ -211,3 +232,63 @@ def test_a_release_that_a_crash_left_pending_recovers(charts: Charts) -> None:
     interrupted = charts.get("secret", "sh.helm.release.v1.slow.v1")
     assert interrupted["metadata"]["labels"]["status"] != "pending-install"
     assert charts.get("helmchart", "first")["status"]["revision"] == 1, "nothing else ran again"
+
+
+def test_a_key_of_set_names_no_file(charts: Charts, tmp_path: Path) -> None:
+    (tmp_path / "file").write_text("text")
+    charts.apply(chart("keyed", set={f"a={tmp_path}/file,b": "c"}))
+    charts.wait_for("keyed", "use spec.values")
+    assert not charts.get("configmap", "keyed")
+
+
+def test_a_failed_uninstallation_shows_no_value_of_a_deleted_secret(charts: Charts) -> None:
+    hook = """{apiVersion: v1, kind: ConfigMap, metadata: {
+        name: "{{ .Values.password }}", annotations: {helm.sh/hook: pre-delete}}}"""
+    content = base64.b64encode(chart_archive(more={"templates/last.yaml": hook})).decode()
+    stuck = chart("stuck", chartContent=content, valuesSecrets=[{"name": "stuck"}])
+    charts.apply(secret("stuck", values="password: Hunter2_Hunter2"), stuck)
+    charts.wait_for("stuck", "is deployed")
+    charts.cli("delete", "secret", "stuck", "-n", "kube-system")
+    charts.server.kubectl("delete", "hc/stuck", "-n", "kube-system", "--wait=false")
+    message = charts.wait_for("stuck", "deletes only the HelmChart")
+    assert ("***" in message, "Hunter2" in message) == (True, False), message
+
+
+@pytest.mark.slow  # two servers, and the time until the leadership expires
+def test_the_next_leader_completes_an_upgrade(tmp_path: Path) -> None:
+    hook = "{{ if eq .Release.Revision 2 }}{{ $_ := set .Values `hang` true }}{{ end }}"
+    more = {"templates/hook.yaml": hook + HOOK}
+    content = base64.b64encode(chart_archive(more=more)).decode()
+    (tmp_path / "secret").write_text("s" * 40)
+    with ExitStack() as stack:
+        etcd = stack.enter_context(QuickEtcd(tmp_path))
+        etcd.ensure_started()
+        servers = []
+        for name in "ab":
+            (tmp_path / name).mkdir()
+            server = Orchestrator(
+                tmp_path / name,
+                DECUBE_NODE_ID=name,
+                DECUBE_STORE_BACKEND="etcd",
+                DECUBE_STORE_ENDPOINTS=etcd.etcd_address,
+                DECUBE_STORE_LEADER_TTL="3s",
+                DECUBE_ORCHESTRATOR_SECRET_KEY_FILE=str(tmp_path / "secret"),
+                PATH=f"{Path(require('helm')).parent}:{os.environ['PATH']}",
+            )
+            stack.enter_context(server).ensure_started()
+            servers.append(Charts(server))
+        leader, other = servers
+        assert other.cli("addons", "enable", "charts").returncode == 0
+        other.apply(chart("shop", chartContent=content, values={"a": 1}))
+        other.wait_for("shop", "deployed as revision 1")
+        uid = other.get("configmap", "shop")["metadata"]["uid"]
+        other.apply(chart("shop", chartContent=content, values={"a": 2}))
+        wait_until(lambda: other.get("job", "shop"), "Helm waits for its hook")
+        assert leader.arguments_of_helm()
+        leader.server.kill()
+        other.wait_for("shop", "deployed as revision 3")
+        assert not leader.arguments_of_helm()
+        assert other.values("shop") == {"a": 2}
+        assert other.get("configmap", "shop")["metadata"]["uid"] == uid
+        interrupted = other.get("secret", "sh.helm.release.v1.shop.v2")
+        assert interrupted["metadata"]["labels"]["status"] == "failed"

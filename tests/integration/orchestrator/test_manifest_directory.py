@@ -157,3 +157,15 @@ def test_of_three_directories_the_newest_file_wins(tmp_path: Path) -> None:
         assert c.objects.get(CONFIG_MAPS, "app") == applied
         (a.directory / "manifests" / "app.yaml").touch()
         wait_for_data(c, "app", version="1")
+
+
+def test_a_lone_chart_config_creates_no_account_with_all_permissions(tmp_path: Path) -> None:
+    """It enabled the add-on `charts`, as for k3s' usual file with the values of Traefik."""
+    kind = {"apiVersion": "helm.cattle.io/v1", "kind": "HelmChartConfig"}
+    item = kind | {"metadata": {"name": "traefik", "namespace": "kube-system"}, "spec": {}}
+    with new_server(tmp_path) as server:
+        (tmp_path / "manifests/config.yaml").write_text(json.dumps(item))
+        server.ensure_started()
+        wait_until(lambda: "no effect without a HelmChart" in events(server), "it is reported")
+        bindings = server.objects.read("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings")
+        assert "decube:addon:charts" not in bindings

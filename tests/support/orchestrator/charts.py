@@ -25,7 +25,7 @@ kind: ConfigMap
 metadata: {name: "{{ .Release.Name }}"}
 data: {version: "{{ .Chart.Version }}", values: {{ toJson .Values | quote }}}
 """
-_HOOK: Final = """
+HOOK: Final = """
 {{- if .Values.hang }}
 apiVersion: batch/v1
 kind: Job
@@ -40,7 +40,7 @@ def chart_archive(version: str = "1.0.0", more: dict[str, str] | None = None) ->
     files = {
         "Chart.yaml": f"{{apiVersion: v2, name: greeter, version: {version}}}",
         "templates/config.yaml": _CONFIG_MAP,
-        "templates/hook.yaml": _HOOK,
+        "templates/hook.yaml": HOOK,
     }
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w:gz") as archive:

@@ -10,7 +10,8 @@ import yaml
 from tests.support.orchestrator.charts import chart_repository
 
 from decube.orchestrator.charts.downloads import Downloader
-from decube.orchestrator.charts.helm import set_arguments
+from decube.orchestrator.charts.failure import ChartFailure
+from decube.orchestrator.charts.helm import set_options
 from decube.orchestrator.charts.inputs import ChartInputs
 from decube.orchestrator.charts.repositories import choose_version, read_index_entries
 from decube.orchestrator.options import ChartOptions
@@ -46,13 +47,17 @@ def test_the_default_is_the_highest_stable_version(requested: str, chosen: str |
 
 
 def test_set_keeps_strings_as_strings() -> None:
-    assert list(set_arguments({"a": "1", "b": 1, "c": "true", "d": "x,y", "e": "{x,y}"})) == [
-        "--set-string=a=1",
+    options, files = set_options({"a": "1", "b": 1, "c": "true", "d": "x,y", "e": r"{x\,y,z}"})
+    assert options == [
+        "--set-file=a=set-0",
         "--set=b=1",
         "--set=c=true",
-        r"--set-string=d=x\,y",
-        "--set-string=e={x,y}",
+        "--set-file=d=set-1",
+        "--set-file=e={set-2,set-3}",
     ]
+    assert list(files.values()) == [b"1", b"x,y", b"x,y", b"z"]
+    with pytest.raises(ChartFailure, match="more than 1000 strings"):
+        set_options({"a": "{" + "x," * 1000 + "}"})
 
 
 @pytest.mark.parametrize("chart_use_proxy", [False, True])

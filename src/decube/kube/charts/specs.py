@@ -28,6 +28,11 @@ def is_of_charts_addon(obj: Object | None) -> bool:
     return (labels or {}).get("decube.io/addon") == "charts"
 
 
+def is_helm_chart(obj: Object) -> bool:
+    """Return whether an object is a HelmChart."""
+    return bool(obj["apiVersion"] == f"{CHARTS_GROUP}/v1" and obj["kind"] == "HelmChart")
+
+
 def account_of(spec: Object) -> str:
     """Return the ServiceAccount, in the chart's own namespace, as which Helm acts."""
     return str(spec.get("serviceAccountName") or _DEFAULT_ACCOUNT)

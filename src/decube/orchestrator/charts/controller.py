@@ -33,7 +33,7 @@ from decube.kube.kinds import CUSTOM_RESOURCE_DEFINITIONS, NAMESPACES, SECRETS, 
 from decube.kube.metadata import ObjectKey, annotations_of, is_terminating, key_of, uid_of
 from decube.orchestrator.charts import helm
 from decube.orchestrator.charts.failure import ChartFailure
-from decube.orchestrator.charts.inputs import read_inputs
+from decube.orchestrator.charts.inputs import mask, read_inputs
 from decube.orchestrator.charts.releases import Release
 from decube.orchestrator.charts.repositories import fetch_archive
 from decube.orchestrator.charts.status import FINALIZER, ChartWriter
@@ -185,7 +185,7 @@ class HelmChartController(CustomQueueController[ObjectKey]):
         try:
             await helm.install_or_upgrade(release, inputs, archive, labels)
         except ChartFailure as failure:
-            masked = await asyncio.to_thread(inputs.mask, str(failure))
+            masked = await asyncio.to_thread(mask, str(failure), inputs.secret_values)
             raise ChartFailure(failure.reason, masked) from None
         deployed = await release.last_revision()
         name = await release.chart_of(deployed) if deployed else "the chart"
@@ -216,7 +216,13 @@ class HelmChartController(CustomQueueController[ObjectKey]):
         release = await self._open_release(chart, context)
         last = await release.last_revision()
         if last is not None and last.labels.get(_OWNER_LABEL) == uid_of(chart):
-            await helm.uninstall(release, chart["spec"])
+            # All values of the release: the Secrets that gave them may be gone or have changed.
+            values = await release.values_of(last)
+            try:
+                await helm.uninstall(release, chart["spec"])
+            except ChartFailure as failure:
+                masked = await asyncio.to_thread(mask, str(failure), [values])
+                raise ChartFailure(failure.reason, masked) from None
 
     async def _open_release(self, chart: Object, context: ControllerContext) -> Release:
         """Return the release of a chart, with a new token of its ServiceAccount."""

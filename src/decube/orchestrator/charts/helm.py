@@ -24,7 +24,7 @@ from decube.kit.process.subprocesses import parent_death_signal
 from decube.orchestrator.charts.failure import ChartFailure
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Mapping
 
     from decube.kube.metadata import Object
     from decube.orchestrator.charts.inputs import ChartInputs
@@ -35,6 +35,9 @@ TIME_S_MAX: Final = 3600
 """For all hooks of an operation together."""
 _MEMORY_BYTES_MAX: Final = 2 * 2**30
 _STDERR_BYTES_MAX: Final = 2**20
+_SET_STRINGS_MAX: Final = 1000
+_LIST_ITEM: Final = re.compile(r"((?:\\.|[^,])*),", re.DOTALL)
+"""In Helm's `{a,b}`, where a backslash escapes any character."""
 _SWITCHES: Final = {
     "createNamespace": "--create-namespace",
     "forceConflicts": "--force-conflicts",
@@ -48,6 +51,7 @@ async def install_or_upgrade(
     """Deploy a new revision. A failure leaves what is there. Raises `ChartFailure`."""
     spec = inputs.spec
     files = {f"values-{number}.yaml": values for number, values in enumerate(inputs.values, 1)}
+    options, set_files = set_options(spec.get("set", {}))
     arguments = [
         *("upgrade", release.name, "./chart.tgz", "--install", "--reset-values"),
         "--skip-schema-validation",
@@ -55,9 +59,9 @@ async def install_or_upgrade(
         *(f"--labels={name}={value}" for name, value in labels.items()),
         *(switch for field, switch in _SWITCHES.items() if spec.get(field)),
         *(f"--values={name}" for name in files),
-        *set_arguments(spec.get("set", {})),
+        *options,
     ]
-    await _run(release, arguments, files | {"chart.tgz": archive})
+    await _run(release, arguments, files | set_files | {"chart.tgz": archive})
 
 
 async def uninstall(release: Release, spec: Object) -> None:
@@ -66,15 +70,34 @@ async def uninstall(release: Release, spec: Object) -> None:
     await _run(release, ["uninstall", release.name, "--ignore-not-found", timeout], {})
 
 
-def set_arguments(values: Mapping[str, int | str]) -> Iterator[str]:
-    """Yield the options for `spec.set`. As in k3s, only numbers, booleans and null have a type."""
+def set_options(values: Mapping[str, int | str]) -> tuple[list[str], dict[str, bytes]]:
+    """Return the options for `spec.set`, and their files.
+
+    As in k3s, only numbers, booleans and null have a type. Strings are passed in files, because
+    all users of the machine can read arguments.
+    """
+    options, files = [], dict[str, bytes]()
     for key, value in sorted(values.items()):
+        if "=" in key or "," in key:  # Helm would take the rest for the name of a file to read.
+            raise ChartFailure(
+                HELM_FAILED, f"the key {key} of spec.set has = or a comma: use spec.values"
+            )
         if isinstance(value, int) or value.lower() in ("true", "false", "null"):
-            yield f"--set={key}={value}"
-        else:
-            is_list = value.startswith("{") and value.endswith("}")
-            text = value if is_list else re.sub(r"(?<!\\),", r"\\,", value)
-            yield f"--set-string={key}={text}"
+            options.append(f"--set={key}={value}")
+            continue
+        is_list = value.startswith("{") and value.endswith("}")
+        items = re.findall(_LIST_ITEM, value[1:-1] + ",") if is_list else [value]
+        if len(files) + len(items) > _SET_STRINGS_MAX:
+            message = f"spec.set has more than {_SET_STRINGS_MAX} strings: use spec.values"
+            raise ChartFailure(HELM_FAILED, message)
+        own = {
+            f"set-{number}": re.sub(r"\\(.)", r"\1", item, flags=re.DOTALL).encode()
+            for number, item in enumerate(items, len(files))
+        }
+        files |= own
+        names = ",".join(own)
+        options.append(f"--set-file={key}=" + (f"{{{names}}}" if is_list else names))
+    return options, files
 
 
 async def _run(release: Release, arguments: list[str], files: dict[str, bytes]) -> None:

@@ -15,7 +15,7 @@ from decube.kube.kinds import CONFIG_MAPS, SECRETS
 from decube.orchestrator.charts.failure import ChartFailure
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
     from decube.kube.metadata import Object
     from decube.registry.service import Registry
@@ -46,19 +46,20 @@ class ChartInputs:
         text = json.dumps([spec, [values.hex() for values in self.tracked_values]], sort_keys=True)
         return hmac.digest(secret.encode(), b"chart inputs " + text.encode(), "sha256").hex()[:32]
 
-    def mask(self, message: str) -> str:
-        """Hide the values of Secrets in a message. Blocks."""
-        found: set[str] = set()
-        for values in self.secret_values:
-            text = values.decode(errors="replace")
-            found.update(map(str.strip, text.splitlines()))
-            with suppress(ValueError, RecursionError):
-                found.update(_strings_in(parse_documents(text, repeated=[], is_request=True)))
-        for value in sorted(found, key=len, reverse=True):
-            if len(value) >= _MASKED_LENGTH_MIN:
-                for form in (value, base64.b64encode(value.encode()).decode()):
-                    message = message.replace(form, "***")
-        return message
+
+def mask(message: str, documents: Iterable[bytes]) -> str:
+    """Hide the values of YAML documents in a message. Blocks."""
+    found: set[str] = set()
+    for values in documents:
+        text = values.decode(errors="replace")
+        found.update(map(str.strip, text.splitlines()))
+        with suppress(ValueError, RecursionError):
+            found.update(_strings_in(parse_documents(text, repeated=[], is_request=True)))
+    for value in sorted(found, key=len, reverse=True):
+        if len(value) >= _MASKED_LENGTH_MIN:
+            for form in (value, base64.b64encode(value.encode()).decode()):
+                message = message.replace(form, "***")
+    return message
 
 
 def _strings_in(value: object) -> Iterator[str]:

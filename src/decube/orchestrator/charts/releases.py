@@ -77,6 +77,11 @@ class Release:
                 return f"{name}-{version}"[:256]
         return "the chart"
 
+    async def values_of(self, revision: Revision) -> bytes:
+        """Return the values that a revision was given, as JSON."""
+        _, record = await self._read(revision)
+        return json.dumps(record.get("config") or {}, ensure_ascii=False).encode(errors="replace")
+
     async def mark_as_failed(self, revision: Revision) -> None:
         """End a pending revision, unless its Helm does so first."""
         secret, record = await self._read(revision)

@@ -12,7 +12,12 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.offload import estimate_json_cost
-from decube.kube.charts.specs import CHART_DEFINITION, DEFINITIONS_FILE, is_of_charts_addon
+from decube.kube.charts.specs import (
+    CHART_DEFINITION,
+    CHARTS_GROUP,
+    DEFINITIONS_FILE,
+    is_of_charts_addon,
+)
 from decube.kube.errors import StatusError, bad_request, conflict, ignore_status
 from decube.kube.kinds import CUSTOM_RESOURCE_DEFINITIONS, PODS, built_in_kind
 from decube.orchestrator.manifests.files import Manifest, ManifestSourceFileInfo, read_manifest_file
@@ -107,6 +112,8 @@ def _resolve_manifest_kind(kinds: Iterable[ResourceKind], item: Object) -> Resou
     for kind in kinds:
         if (kind.api_version, kind.kind) == (item["apiVersion"], item["kind"]):
             return kind
+    if (item["apiVersion"], item["kind"]) == (f"{CHARTS_GROUP}/v1", "HelmChartConfig"):
+        raise bad_request("it has no effect without a HelmChart: add that, or remove this object")
     raise bad_request(
         f"the server has no {item['kind']} in {item['apiVersion']}: check both, or add its "
         "CustomResourceDefinition"

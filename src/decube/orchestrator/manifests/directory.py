@@ -17,7 +17,7 @@ from decube.kit.documents.manifests import MANIFEST_SUFFIXES
 from decube.kit.errors import DecubeError, Invalid, system_reason
 from decube.kit.text import join_abbreviated
 from decube.kit.watched_directory import WatchedDirectory
-from decube.kube.charts.specs import CHARTS_GROUP
+from decube.kube.charts.specs import CHARTS_GROUP, is_helm_chart
 from decube.kube.errors import StatusError
 from decube.kube.events import EventRecorder, EventType, InvolvedObject, PendingEvent
 from decube.orchestrator.manifests.applying import (
@@ -125,8 +125,9 @@ class ManifestDirectoryApplier:
             if pending.manifests is None:
                 await self._read_pending_manifest_file(file, pending)
         work = [(file, manifest) for file in sorted(due) for manifest in due[file].manifests or ()]
+        has_chart = any(is_helm_chart(manifest.item) for _, manifest in work)
         for file, manifest in sorted(work, key=lambda entry: entry[1].apply_order):
-            await self._apply_manifest_object(file, due[file], manifest)
+            await self._apply_manifest_object(file, due[file], manifest, has_chart=has_chart)
         for file, pending in due.items():
             self._report_apply_result_or_schedule_retry(file, pending)
 
@@ -140,11 +141,12 @@ class ManifestDirectoryApplier:
             pending.errors.append(error.message)
 
     async def _apply_manifest_object(
-        self, file: Path, pending: _PendingManifestFile, manifest: Manifest
+        self, file: Path, pending: _PendingManifestFile, manifest: Manifest, *, has_chart: bool
     ) -> None:
         subject = f"{self._directory.name_of(file)}: {manifest.kind_and_name}"
         try:
-            if manifest.item["apiVersion"] == f"{CHARTS_GROUP}/v1":
+            # The add-on has an account with all permissions, which a lone config does not ask for.
+            if has_chart and manifest.item["apiVersion"] == f"{CHARTS_GROUP}/v1":
                 await enable_charts_unless_defined(self._registry)
             newer = await apply_manifest_unless_outdated(self._registry, self._kinds, manifest)
         except (StatusError, DecubeError) as error:
