@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import sys
 from contextlib import suppress
 from ipaddress import IPv6Address, ip_address
@@ -15,6 +16,8 @@ if TYPE_CHECKING:
 _LISTENING: Final = {"TCP": "0A", "UDP": "07"}
 """The state of a socket that accepts any peer."""
 _WORD_DIGITS: Final = 8
+_PYTHON_SCRIPT: Final = re.compile(r"(?:-[BEIOPSsum]+\0)*(?!-)(?:[^\0]*/)?([\w.-]{1,64})\0")
+"""A script or module after options without a value. The code of `-c` can have secrets."""
 
 
 class ListeningSocket(NamedTuple):
@@ -72,9 +75,18 @@ def find_socket_owners(inodes: Collection[int]) -> dict[int, SocketOwner]:
             for file in files:
                 with suppress(OSError):
                     if inode := links.get(os.readlink(file)):  # noqa: PTH115 - thousands
-                        program = Path(f"/proc/{pid}/comm").read_text(errors="replace").strip()
-                        owners[inode] = SocketOwner(pid, program)
+                        owners[inode] = SocketOwner(pid, _read_program(pid))
     return owners
+
+
+def _read_program(pid: int) -> str:
+    """Return the name of a process. For Python it is that of the script, as with a `#!` line."""
+    name = Path(f"/proc/{pid}/comm").read_text(errors="replace").strip()
+    if name.startswith("python"):
+        arguments = Path(f"/proc/{pid}/cmdline").read_text(errors="replace").partition("\0")[2]
+        if script := _PYTHON_SCRIPT.match(arguments):
+            return script[1]
+    return name
 
 
 def _read_table(protocol: str, suffix: str) -> Iterator[ListeningSocket]:
