@@ -210,12 +210,17 @@ class Router:
         """Add the paths of the cluster's images."""
         self._images = service
 
-    def serve_virtual_addresses(self, store: Store, config: VirtualAddressConfig) -> None:
-        """Tell agents about virtual addresses, and serve their claims."""
+    def serve_virtual_addresses(
+        self, store: Store, config: VirtualAddressConfig
+    ) -> VirtualAddressHandler:
+        """Tell agents about virtual addresses, and return the handler of their claims."""
         from decube.apiserver.handlers import virtual_addresses  # noqa: PLC0415 - optional
 
-        self._virtual_addresses = virtual_addresses.VirtualAddressHandler(store, config)
+        self._virtual_addresses = virtual_addresses.VirtualAddressHandler(
+            store, config, self._clock
+        )
         self._reserved_addresses.virtual_addresses = config
+        return self._virtual_addresses
 
     async def route(  # noqa: C901, PLR0911 - the steps of a request, in their order
         self, request: ApiRequest

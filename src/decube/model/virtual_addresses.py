@@ -50,6 +50,8 @@ class ClaimResponse(msgspec.Struct, frozen=True, kw_only=True):
     """The requesting agent as a `holder`."""
     granted: tuple[str, ...] = ()
     claims: dict[str, Claim] = {}
+    ages_s: dict[str, float] = {}
+    """For how long the server has known each claim, if it has seen it arrive."""
 
 
 def read_virtual_address(text: str) -> str:

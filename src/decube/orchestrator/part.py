@@ -111,6 +111,7 @@ class KubernetesControlPlanePart(Part):
         self._identity = identity
         self._clock = SystemClock()
         self._is_leading = False
+        self._optional_tasks: list[Task] = []
         encrypted = EncryptingStore(store, self._encryption)
         self._leases = NodeLeaseStore(encrypted, self._clock, lambda: self._is_leading)
         self._watch_caches = WatchCacheManager(self._leases)
@@ -146,7 +147,6 @@ class KubernetesControlPlanePart(Part):
         self.flat_pods = RestApiPodWriter(router.access, registry, self._watch_caches)
         self.role_store = QuotaEnforcingRoleStore(store, registry.quotas)
         self._renewals = LeaseRenewalForwarder(store, self._leases, self.servers, self._clock)
-        self._manifest_tasks: tuple[Task, ...] = ()
 
     def _create_server_and_address_trackers(self, store: Store) -> None:
         own = self._options.reserved
@@ -183,7 +183,8 @@ class KubernetesControlPlanePart(Part):
             is_store_remote=self._is_store_remote,
         )
         if self._options.virtual_addresses:
-            router.serve_virtual_addresses(store, self._options.virtual_addresses)
+            claims = router.serve_virtual_addresses(store, self._options.virtual_addresses)
+            self._optional_tasks.append(Task("kubernetes-virtual-addresses", claims.watch_claims))
         return router
 
     def with_well_known_paths(self, api: ASGIApp) -> ASGIApp:
@@ -224,7 +225,7 @@ class KubernetesControlPlanePart(Part):
             await self._readiness.wait_until_ready()
             await applier.run()
 
-        self._manifest_tasks = (Task("kubernetes-manifests", run),)
+        self._optional_tasks.append(Task("kubernetes-manifests", run))
         return applier.problem_summary
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
@@ -268,7 +269,7 @@ class KubernetesControlPlanePart(Part):
             Task("kubernetes-open-streams", self.api.streams.run),
             Task("kubernetes-revision-times", self._revision_times.run),
             Task("kubernetes-takeover", self._prepare_takeover),
-            *self._manifest_tasks,
+            *self._optional_tasks,
         )
 
     async def _prepare_takeover(self) -> None:

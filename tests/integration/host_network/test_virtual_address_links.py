@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import closing
 
 import pytest
@@ -42,3 +43,12 @@ def test_an_address_is_announced_and_expires(ip: str) -> None:
             link.hold(ip, "eth0", 1)
             wait_until(lambda: ip not in shell("ip address"), "the kernel removes the address")
             link.drop(ip, "eth0")
+
+
+def test_a_late_system_call_does_not_extend_a_lifetime() -> None:
+    with closing(Switch()) as switch, switch.add().entered():
+        ip, times_s = "172.30.0.100", iter((0.0, 30.5, 30.5, 30.5, 59.0, 59.5, 59.5))
+        assert link.hold_until(ip, "eth0", 60, times_s.__next__) == 59.5
+        assert re.search(r"valid_lft 2\dsec", shell("ip address"))
+        link.hold_until(ip, "eth0", 60, times_s.__next__)
+        assert virtual_addresses() == set()

@@ -109,6 +109,14 @@ def faults(lab: Lab, sampler: AddressSampler) -> list[tuple[str, tuple[str, ...]
         machine.boot()
         sampler.set_machine(machine.name, machine.network)
 
+    def pause_during_an_election(holder: Machine) -> None:
+        """For the agents, servers that pause are like a store that needs 4 s for an election."""
+        kill = "systemctl kill --kill-whom=main -s"
+        for machine in lab.machines:
+            stall = f"({kill} STOP decube; sleep 4; {kill} CONT decube)"
+            machine.run(f"{stall} </dev/null >/dev/null 2>&1 &")
+        signal(agent, "STOP")(holder)
+
     def taint(taints: str) -> Action:
         node = "{apiVersion: v1, kind: Node, metadata: {name: %s}, spec: {taints: [%s]}}"
         return lambda machine: workloads.apply(machine, f"---\n{node % (machine.name, taints)}")
@@ -116,6 +124,7 @@ def faults(lab: Lab, sampler: AddressSampler) -> list[tuple[str, tuple[str, ...]
     both, agent = (API, WEB), "decube-agent"
     return [
         ("paused agent", both, signal(agent, "STOP"), signal(agent, "CONT")),
+        ("slow election", both, pause_during_an_election, signal(agent, "CONT")),
         ("stopped agent", both, run(f"systemctl stop {agent}"), run(f"systemctl start {agent}")),
         ("partition", both, cut_off, lambda machine: machine.network.heal()),
         ("power cut", both, cut_power, boot),

@@ -129,15 +129,12 @@ class AddressHolder:
         if self._has_expired(ip):
             self._renewals[ip] = 0
         try:
-            started_s = self._clock.monotonic_s()
-            if (lifetime_s := int(deadline_s - started_s)) < 1:
-                return
-            link.hold(ip, interface, lifetime_s)
-            if self._clock.monotonic_s() > started_s + _PERIOD_S:  # The process was paused.
-                link.drop(ip, interface)
+            self._expires_s[ip] = link.hold_until(
+                ip, interface, deadline_s, self._clock.monotonic_s
+            )
+            if self._clock.monotonic_s() >= self._expires_s[ip]:
                 return
             is_new, self._held[ip] = ip not in self._held, interface
-            self._expires_s[ip] = started_s + lifetime_s
             count = self._renewals[ip] = self._renewals.get(ip, 0) + 1
             if count <= _ANNOUNCEMENTS or count % _ANNOUNCE_EVERY == 0:
                 link.announce(ip, interface)

@@ -17,7 +17,7 @@ from decube.kit.net.local_addresses import virtual_addresses
 from decube.kit.net.netlink import NETLINK_ROUTE, NetlinkClient
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
 _SIOCGIFFLAGS: Final = 0x8913
 _IFF_RUNNING, _IFF_NOARP, _IFF_LOOPBACK = 0x40, 0x80, 0x8
@@ -44,6 +44,19 @@ def hold(ip: str, interface: str, lifetime_s: int) -> None:
     """Add an address that the kernel removes after its lifetime, or renew that."""
     with NetlinkClient(NETLINK_ROUTE) as kernel:
         rtnetlink.upsert_virtual_address(kernel, _host_address(ip, interface), lifetime_s)
+
+
+def hold_until(ip: str, interface: str, deadline_s: float, now_s: Callable[[], float]) -> float:
+    """Hold an address for the whole seconds before a deadline, and return when it expires.
+
+    The kernel counts from the system call, so the lifetime is corrected if that came late.
+    """
+    while (lifetime_s := int(deadline_s - (started_s := now_s()))) >= 1:
+        hold(ip, interface, lifetime_s)
+        if now_s() + lifetime_s <= deadline_s:
+            return started_s + lifetime_s
+    drop(ip, interface)
+    return started_s
 
 
 def drop(ip: str, interface: str) -> None:

@@ -49,3 +49,18 @@ def test_an_acquisition_counts_although_its_response_was_lost() -> None:
     assert request(election, LEASE_S).acquire
     election.observe(ClaimResponse(identity="me", claims={IP: Claim("me", 6)}), [IP], 8)
     assert request(election, 8).renew == (IP,)
+
+
+def test_the_lease_counts_from_when_the_server_saw_the_renewal() -> None:
+    """It counted from the agent's first read, which an election of the store had delayed."""
+    election = after((0, "other", 5))
+    response = ClaimResponse(identity="me", claims={IP: Claim("other", 6)}, ages_s={IP: 4.0})
+    election.observe(response, [IP], 5)
+    assert not request(election, 1 + LEASE_S - 0.1).acquire
+    assert request(election, 1 + LEASE_S).acquire == {IP: 6}
+
+
+def test_a_holder_without_responses_stops_renewing() -> None:
+    """Its writes kept the claim, although its kernel had removed the address."""
+    assert not request(after((0, "me", 5)), HOLD_S).renew
+    assert request(after((0, "me", 5), (HOLD_S, "me", 9)), HOLD_S).renew == (IP,)
