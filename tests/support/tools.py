@@ -194,6 +194,8 @@ TOOLS: Final[dict[str, Tool]] = {
     "qemu for arm64": _debian("qemu-user-static", "qemu-aarch64-static"),
     "binutils for arm64": _debian("binutils-aarch64-linux-gnu", "aarch64-linux-gnu-strip"),
     "buildah": _debian("buildah netavark", "buildah"),
+    "podman": _debian("podman netavark", "podman"),
+    "docker": _debian("docker.io", "docker"),
     "bwrap": _debian("bubblewrap", "bwrap"),
     "PostgreSQL": Tool(
         lambda: next(Path("/usr/lib/postgresql").glob("*/bin/postgres"), None),

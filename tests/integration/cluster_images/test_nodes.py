@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.network.switch import Switch
 from tests.support.nodes.agent import Agent, Cluster, cluster_of_one
+from tests.support.nodes.builders import private_builder
 from tests.support.nodes.containerd import private_containerd
 from tests.support.nodes.images import Image
 from tests.support.orchestrator.image_archives import Images, write_docker_archive
-from tests.support.tools import require
 from tests.support.waiting import wait_until
 from tools.servers import EtcdProcess
 
@@ -80,29 +80,34 @@ def test_only_pods_of_its_namespace_run_an_image(cluster: Cluster, tmp_path: Pat
     assert "Forbidden" in cluster.kubectl(*as_node, path + unused.partition("@")[2], is_ok=False)
 
 
-@pytest.mark.slow  # Buildah is not among the gate's packages.
-def test_buildah_builds_and_a_change_sends_one_layer(cluster: Cluster, tmp_path: Path) -> None:
-    builder, context = tmp_path / "buildah", tmp_path / "app"
-    storage = f"--root {tmp_path}/root --runroot {tmp_path}/run --storage-driver vfs"
-    policy = tmp_path / ".config" / "containers" / "policy.json"  # Not every package has one.
-    policy.parent.mkdir(parents=True)
-    policy.write_text(json.dumps({"default": [{"type": "insecureAcceptAnything"}]}))
-    builder.write_text(f'#!/bin/sh\nHOME={tmp_path} exec {require("buildah")} {storage} "$@"\n')
-    builder.chmod(0o755)
+@pytest.fixture(params=["buildah", "podman", "docker"])
+def builder(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Path]:
+    with private_builder(request.param, tmp_path) as program:
+        yield program
+
+
+@pytest.mark.slow  # The builders are not among the gate's packages.
+def test_a_builder_builds_and_a_change_sends_one_layer(
+    cluster: Cluster, builder: Path, tmp_path: Path
+) -> None:
+    context = tmp_path / f"by-{builder.name}"
     Image().unpack(context / "base")
+    (context / "base/builder").write_text(builder.name)  # The namespace lacks this layer.
     (context / "Dockerfile").write_text("FROM scratch\nCOPY base /\nCOPY version /version\n")
     images, sent = Images(cluster), []
     for version in ("one", "two"):
         (context / "version").write_text(version)
         pushed = images.run("push", str(context), "--builder", str(builder))
-        assert output_of(cluster, version, pushed["reference"]) == version
+        assert output_of(cluster, f"{builder.name}-{version}", pushed["reference"]) == version
         sent.append(pushed["layers_sent"])
     assert sent == [2, 1]
     assert pushed["bytes_sent"] < 1000
-    by_name = images.run("push", "localhost/decube/default/app", "--builder", str(builder))
+    by_name = images.run(
+        "push", f"localhost/decube/default/{context.name}", "--builder", str(builder)
+    )
     assert (by_name["reference"], by_name["layers_sent"]) == (pushed["reference"], 0)
     (context / "Dockerfile").write_text("FROM scratch\nCOPY missing /\n")
-    assert "buildah could not build" in images.error(
+    assert f"{builder.name} could not build" in images.error(
         "push", str(context), "--builder", str(builder)
     )
 

@@ -33,7 +33,6 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "decube snapshots create  ": "its `...` stands for the flags of the reader's own etcd",
     },
     "client.md": {"": "it needs a laptop; see tests/integration/packaging/test_client_wheel.py"},
-    "compose.md": {"": "it pulls images; see tests/integration/containers/test_deploy.py"},
     "cluster.md": {
         "decube cluster certs init": "it is for three machines with systemd",
         "sudo": "it is for three machines with systemd",
@@ -46,7 +45,6 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "decube apply -f examples/runbooks/restart": "it restarts machines; see "
         "tests/integration/jobs/test_restart_runbook.py",
     },
-    "images.md": {"": "it needs a builder; see tests/integration/cluster_images/test_nodes.py"},
     "runbooks.md": {
         "vault auth": "it needs a Vault; see tests/integration/programs/test_vault_login.py",
     },
@@ -73,7 +71,7 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
     "job-teams.md": {"": "it needs several users; see tests/integration/jobs/test_namespaces.py"},
     "https.md": {
         "kubectl create secret tls": "it needs the certificate of the reader's domain",
-        "": "it needs a domain and a public CA; see tests/integration/containers/test_https.py",
+        "decube https publish": "tests/integration/containers/test_https.py has its access control",
     },
     "install.md": {"sudo sh install.sh": _SIGNED},
     "export.md": {"": "it needs two clusters; see tests/integration/transfer/test_kubernetes.py"},
