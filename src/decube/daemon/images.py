@@ -64,7 +64,10 @@ class ImagesPart(Part):
             control_plane.served_kinds,
         )
         limits = service.ImageLimits(
-            settings.image_bytes_max, settings.image_quota_bytes, settings.image_retention.seconds
+            settings.image_bytes_max,
+            settings.image_quota_bytes,
+            settings.image_cluster_quota_bytes,
+            settings.image_retention.seconds,
         )
         return service.ImageService(cluster, self._data_directory, limits, self._clock)
 

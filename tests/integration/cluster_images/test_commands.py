@@ -6,7 +6,7 @@ import os
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import InnerCli
+from tests.support.cli import Cli, InnerCli
 from tests.support.orchestrator.image_archives import Images, image_config, write_docker_archive
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.orchestrator.teams import Teams, workload_spec
@@ -107,6 +107,22 @@ def test_size_and_quota_are_limited_and_a_removal_frees_space(teams: Teams, tmp_
     directory = teams.server.directory / "data" / "images"
     wait_until(lambda: not list(directory.glob(f"*/{blob}")), "the layer is deleted")
     images.push(second)
+
+
+def test_all_namespaces_share_a_quota(tmp_path: Path) -> None:
+    with Orchestrator(
+        tmp_path, DECUBE_ORCHESTRATOR_IMAGE_CLUSTER_QUOTA_BYTES=str(3 * MIB)
+    ) as server:
+        server.ensure_started()
+        images, archive = Images(server), write_docker_archive(tmp_path / "a.tar", [bytes(2 * MIB)])
+        assert images.push(archive) == images.push(archive), "a repeated push needs no room"
+        assert "image_cluster_quota_bytes" in images.error(
+            "push", str(archive), "-n", "kube-system"
+        )
+        assert images.states("-n", "kube-system") == {}
+        assert [row["name"] for row in images.run("list", "-A")["images"]] == ["a"]
+        completed = Cli({"KUBECONFIG": str(server.kubeconfig)})
+        assert completed("__complete", "words", "images", "remove", "").stdout == "a\n"
 
 
 @pytest.mark.slow  # Servers compare their files with the store every ten seconds.

@@ -80,6 +80,8 @@ KEY_TESTS = {
     "test_size_and_quota_are_limited_and_a_removal_frees_space",
     "orchestrator.image_quota_bytes": "integration/cluster_images/test_commands.py::"
     "test_size_and_quota_are_limited_and_a_removal_frees_space",
+    "orchestrator.image_cluster_quota_bytes": "integration/cluster_images/test_commands.py::"
+    "test_all_namespaces_share_a_quota",
     "orchestrator.image_retention": "integration/cluster_images/test_commands.py::"
     "test_the_leader_collects_an_unused_image",
     "orchestrator.terminal_pods_max": "unit/controllers/"

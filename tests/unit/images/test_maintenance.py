@@ -38,7 +38,7 @@ class Server:
         self.store, self.clock = store, ManualClock(datetime(2200, 1, 1, tzinfo=UTC))
         kinds = [kind for kind in built_in_kinds() if kind.group in ("apps", "batch")]
         cluster = ImageCluster(store, tuple, lambda: self.clock.advance(0), lambda: kinds)
-        limits = ImageLimits(1000, 100_000, RETENTION_S)
+        limits = ImageLimits(1000, 100_000, 100_000, RETENTION_S)
         self.service = ImageService(cluster, directory, limits, self.clock)
         self.maintenance = ImageMaintenance(self.service, self.clock)
 

@@ -127,6 +127,9 @@ class OrchestratorSettings(Section, frozen=True, kw_only=True):
     image_quota_bytes: Annotated[
         int, integer_setting("Disk space for the images of one namespace, on each server.")
     ] = 20 << 30
+    image_cluster_quota_bytes: Annotated[
+        int, integer_setting("Disk space for the images of all namespaces, on each server.")
+    ] = 50 << 30
     image_retention: Annotated[
         Duration,
         Meta(description="Time after which an image that no object names is removed. 0: never."),

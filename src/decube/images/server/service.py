@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.images.references import format_reference, validate_name
 from decube.images.server.copies import ImageCopies
-from decube.images.server.directory import UPLOAD, ImageDirectory, digest_of
+from decube.images.server.directory import UPLOAD, ImageDirectory, blob_key, digest_of
 from decube.images.server.manifests import ImageConfig
 from decube.images.server.records import ImageRecords, StoredImage
 from decube.images.types import CHUNK_BYTES, ImageRecord, ImageSummary, PushRequest, PushResponse
@@ -48,6 +48,7 @@ class ImageLimits(NamedTuple):
 
     image_bytes_max: int
     quota_bytes: int
+    cluster_quota_bytes: int
     retention_s: float
 
 
@@ -192,14 +193,25 @@ class ImageService:
             )
 
     async def _require_room(self, namespace: Namespace, size_bytes: int) -> None:
-        files = await asyncio.to_thread(self.directory.files, namespace.uid)
-        used_bytes, quota = sum(file.st_size for file in files.values()), self.limits.quota_bytes
+        of_all = await asyncio.to_thread(self.directory.files)
+        files = [
+            file for key, file in of_all.items() if key.startswith(blob_key(namespace.uid, ""))
+        ]
+        used_bytes, quota = sum(file.st_size for file in files), self.limits.quota_bytes
         if used_bytes + size_bytes > quota or len(files) >= _FILES_MAX:
             raise TooLarge(
                 f"the images of the namespace {namespace.name} have {used_bytes} bytes in "
                 f"{len(files)} files, and {size_bytes} more exceed its quota of {quota} bytes in "
                 f"{_FILES_MAX} files: use `decube images remove`, or raise "
                 "orchestrator.image_quota_bytes",
+                limit_bytes=quota,
+            )
+        quota = self.limits.cluster_quota_bytes
+        if sum(file.st_size for file in of_all.values()) + size_bytes > quota:
+            raise TooLarge(
+                f"{size_bytes} more bytes exceed the quota of {quota} bytes for the images of all "
+                "namespaces: use `decube images remove`, or raise "
+                "orchestrator.image_cluster_quota_bytes",
                 limit_bytes=quota,
             )
         self.directory.require_room(size_bytes)
