@@ -22,7 +22,28 @@ if TYPE_CHECKING:
     from tests.support.nodes.agent import Cluster
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("pebble", "pebble-challtestsrv")]
+CHALLENGE = "/.well-known/acme-challenge/token"
 SCRIPT = "echo shop > /tmp/index.html; exec httpd -f -h /tmp"
+GATEWAY = """
+apiVersion: gateway.networking.k8s.io/v1
+kind: Gateway
+metadata: {name: rival}
+spec:
+  gatewayClassName: traefik
+  listeners:
+  - {name: http, protocol: HTTP, port: 8000}
+  - {name: https, protocol: HTTPS, port: 8443, tls: {certificateRefs: [{name: wiki}]}}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {name: rival}
+spec:
+  parentRefs: [{name: rival}]
+  hostnames: [decube.example]
+  rules:
+  - matches: [{path: {type: Exact, value: /api/v1/leases}}]
+    backendRefs: [{name: shop, port: 80}]
+"""
 
 
 def fetch(address: str, host: str, root: str, path: str = "/") -> tuple[int, bytes]:
@@ -48,9 +69,9 @@ def wait_for_status(nodes: list[str], status: int, host: str, root: str, path: s
     wait_until(has_it, f"https://{host}{path} responds with {status}")
 
 
-def fetch_plain(address: str, host: str) -> tuple[int, str | None]:
+def fetch_plain(address: str, host: str, path: str = "/?a=b") -> tuple[int, str | None]:
     with closing(http.client.HTTPConnection(address, timeout=10)) as connection:
-        connection.request("GET", "/?a=b", headers={"Host": host})
+        connection.request("GET", path, headers={"Host": host})
         response = connection.getresponse()
         return response.status, response.getheader("Location")
 
@@ -100,6 +121,16 @@ def test_https_works_on_every_node_and_during_a_renewal(tmp_path: Path) -> None:
         check_the_web_page(cluster, cli, nodes)
 
 
+def add_rivals(cluster: Cluster, cli: Cli) -> None:
+    """Route the web page's host to the shop: by wildcard, without a host, and by a Gateway."""
+    assert cli("addons", "enable", "gateway").returncode == 0
+    priority = f"--annotation=traefik.ingress.kubernetes.io/router.priority={10**18 - 1}"
+    for name, host in (("wildcard", "*.example"), ("all", "")):
+        cluster.kubectl("create", "ingress", name, f"--rule={host}/*=shop:80", priority)
+    cluster.kubectl("apply", "-f-", given=GATEWAY)
+    wait_until(lambda: "Accepted" in cluster.kubectl("get", "httproutes", "-oyaml"), "it is routed")
+
+
 def check_the_web_page(cluster: Cluster, cli: Cli, nodes: list[str]) -> None:
     assert cluster.network is not None
     cluster.kill()
@@ -109,12 +140,17 @@ def check_the_web_page(cluster: Cluster, cli: Cli, nodes: list[str]) -> None:
     with cluster.network.entered():
         done = owner("access", "init", "--yes")
     assert done.returncode == 0, done.stderr
+    add_rivals(cluster, cli)
+    wait_until(lambda: fetch_plain(nodes[0], "decube.example") == (200, None), "a rival has it")
     done = cli("https", "publish", "decube.example", "--certificate", "cluster-ca")
     assert done.stdout == "the web page is at https://decube.example/\n", done.stderr
     root = cli("https", "ca").stdout
     wait_for_status(nodes, 401, "decube.example", root, "/api/v1/leases")
     assert fetch(nodes[0], "decube.example", root)[0] in (200, 302, 303, 307)
+    assert fetch_plain(nodes[0], "decube.example") == (301, "https://decube.example/?a=b")
+    assert fetch_plain(nodes[0], "decube.example", CHALLENGE) == (200, None)  # rivals give 404
     with cluster.network.entered():
         assert owner("access", "off", "--yes").returncode == 0
-    assert fetch(nodes[0], "decube.example", root, "/api/v1/leases")[0] in (403, 404)
+    assert fetch(nodes[0], "decube.example", root, "/api/v1/leases")[0] in (403, 503)
+    wait_for_status(nodes, 503, "decube.example", root)
     assert cli("https", "unpublish").returncode == 0

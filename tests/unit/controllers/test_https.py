@@ -9,20 +9,29 @@ from typing import TYPE_CHECKING, Any, cast
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 from tests.support.network.http_server import responding, send
+from tests.support.orchestrator.controllers import snapshot_of
 from tests.support.orchestrator.https import ingress
 
 from decube.controllers.https.acme_client import AcmeClient
+from decube.controllers.https.limits import Limits
 from decube.controllers.https.orders import plan_renewal_s
 from decube.controllers.https.records import CaFailure, OrderRecord
-from decube.controllers.https.requests import collect_requests, validate_request
+from decube.controllers.https.requests import (
+    collect_requests,
+    list_marked_ingresses,
+    review_requests,
+    validate_request,
+)
+from decube.controllers.https.routes import IngressRouteController
 from decube.kit.clock import SystemClock
 from decube.kit.crypto.ca import LeafRequest, Validity, create_root_ca, issue_certificate
 from decube.kit.crypto.pem import load_pem_pair
 from decube.model.https import AcmeSettings
 
 if TYPE_CHECKING:
-    from decube.kube.api import Ingress
+    from decube.kube.api import Ingress, Namespace
 
+START = datetime(2027, 1, 1, tzinfo=UTC)
 DAY = timedelta(days=1)
 TEAMS = {"shop": ["shop.example.com"], "blog": ["*.blog.example.com"]}
 
@@ -57,6 +66,60 @@ def test_invalid_requests_name_their_fault() -> None:
         "default", ingress("a", "acme"), ingress("a", "cluster-ca")
     )
     assert "needs hosts" in violations("default", ingress("a", "acme") | {"spec": {}})
+
+
+def stored(number: int, namespace: str, *hosts: str) -> dict[str, Any]:
+    """Return an Ingress. Those with a higher number are older."""
+    item = ingress(f"i{number}", "acme", *hosts)
+    created = START - timedelta(seconds=number)
+    item["metadata"] |= {"namespace": namespace, "creationTimestamp": f"{created:%FT%TZ}"}
+    return item
+
+
+def denials(*items: dict[str, Any]) -> dict[str, str]:
+    snapshot = snapshot_of(START, *items)
+    reviewed = review_requests(snapshot, "a", list_marked_ingresses(snapshot, "a"), {})
+    return {request.secret_name: problem.message for request, problem in reviewed if problem}
+
+
+def test_the_newest_requests_exceed_a_namespaces_limits() -> None:
+    assert denials(*(stored(number, "a") for number in range(51))) == {
+        "i0": "the namespace may have 50 certificates"
+    }
+    large = [stored(n, "a", *(f"{m}.{n}.example" for m in range(70))) for n in (1, 2, 3)]
+    assert denials(*large, stored(0, "a")) == {
+        "i1": "the namespace may have certificates for 200 hosts"
+    }
+
+
+def test_nobody_else_gets_a_certificate_for_the_web_page() -> None:
+    web = stored(1, "kube-system", "decube.example")
+    web["metadata"]["name"] = "decube-web"
+    assert "reserved" in denials(web, stored(2, "a", "decube.example"))["i2"]
+
+
+def test_first_orders_are_limited_for_each_week_and_in_total() -> None:
+    def denial(days_ago: int, count: int, directory: str = "ca") -> str:
+        created_at_s = (START - days_ago * DAY).timestamp()
+        records = [OrderRecord(directory=directory, created_at_s=created_at_s)] * count
+        problem = Limits().check_first_order(records, "ca", START.timestamp())
+        return f"{problem.message}; {problem.next_step}" if problem else ""
+
+    assert denial(6, 19) == denial(7, 149) == denial(0, 20, "staging") == ""
+    assert "20 new certificates a week; wait until 2027-01-02 00:00 UTC" in denial(6, 20)
+    assert "150 different certificates" in denial(7, 150)
+
+
+def test_the_routes_of_many_namespaces_fit_into_their_config_map() -> None:
+    domain = ".".join(["x" * 60] * 4)
+    items = [stored(n, f"n{n}", *(f"{m}.{n}.{domain}" for m in range(100))) for n in range(25)]
+    api = {"metadata": {"namespace": "default", "name": "kubernetes"}}
+    api |= {"apiVersion": "v1", "kind": "Service", "spec": {"clusterIP": "10.96.0.1"}}  # type: ignore[dict-item]
+    system = cast("Namespace", {"metadata": {"name": "kube-system"}})
+    plan = IngressRouteController("", tuple).plan(system, snapshot_of(START, api, *items))
+    assert len(text := str(plan.steps)) < 2**20
+    assert (f"`0.24.{domain}`" in text, f"`0.0.{domain}`" in text) == (True, False)
+    assert {event.reason for event in plan.events} == {"RoutesFull"}
 
 
 def test_ingresses_with_one_secret_share_a_certificate() -> None:

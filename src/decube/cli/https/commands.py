@@ -1,6 +1,5 @@
 """`decube https`: chooses the ACME CA, shows certificates, and publishes the web page."""
 
-import base64
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final, Literal
@@ -11,7 +10,6 @@ from cyclopts import App, Parameter
 from decube.cli.https import settings
 from decube.cli.https.status import (
     INGRESSES,
-    SECRETS,
     SETTINGS_PATH,
     CertificateStatus,
     problem_of,
@@ -77,31 +75,21 @@ def enable(
     """
     if bool(eab_key_id) != bool(eab_key_file):
         raise Invalid("--eab-key-id and --eab-key-file need each other", field="eab-key-id")
-    chosen = https.AcmeSettings(
-        directory=settings.read_directory(directory),
-        terms_agreed_at=SystemClock().now().isoformat(),
-        email=settings.read_email(email),
-        ca_pem=settings.read_trust_root(trust) if trust else "",
+    chosen = msgspec.structs.replace(
+        settings.new_settings(directory, email, trust),
         eab_key_id=eab_key_id,
         eab_hmac_key=settings.read_eab_key(eab_key_file) if eab_key_file else "",
         self_check=self_check,
         resolver=settings.read_resolver(resolver),
     )
     if not agree_tos:
-        is_known = chosen.directory in settings.DIRECTORIES.values()
-        terms = "https://letsencrypt.org/repository/" if is_known else chosen.directory
         raise Invalid(
             "the CA issues certificates only if you agree to its terms of service",
-            hint=f"read them at {terms}, then add --agree-tos",
+            hint=f"read them at {settings.terms_url(chosen.directory)}, then add --agree-tos",
         )
-    data = {https.SETTINGS_KEY: base64.b64encode(msgspec.json.encode(chosen)).decode()}
 
     async def work(session: Session) -> None:
-        try:
-            await session.api.patch(SECRETS, https.NAMESPACE, https.SETTINGS_SECRET, {"data": data})
-        except NotFound:
-            secret = {"metadata": {"name": https.SETTINGS_SECRET}, "data": data}
-            await session.api.create(SECRETS, https.NAMESPACE, secret)
+        await settings.store_settings(session.api, chosen)
         text = f"Ingresses with `{https.ISSUER_KEY}: acme` now use {chosen.directory}"
         _print_result(text, output, directory=chosen.directory)
         await _warn_without_addon(session)
@@ -258,9 +246,8 @@ async def _wait_until_published(session: Session, host: str, timeout_s: float) -
     clock, shown = SystemClock(), ""
     deadline_s = clock.monotonic_s() + timeout_s
     while True:
-        is_routed = f"(Host(`{host}`)) && PathPrefix(`/`)" in str(
-            await get_or_none(session.api, _ROUTES_PATH)
-        )
+        routes = str(await get_or_none(session.api, _ROUTES_PATH))
+        is_routed = f"(Host(`{host}`)) && PathPrefix(`/`)" in routes and '"service":"web"' in routes
         ingress = await session.api.call("GET", _WEB_PATH)
         problem = problem_of(ingress)
         if problem and problem.reason == https.NOT_PUBLISHED and not is_routed:

@@ -1,14 +1,23 @@
-"""Validates the options of `decube https enable`, and reads the files that they name."""
+"""Validates the options of `decube https enable`, reads their files, and stores the settings."""
 
+import base64
 import re
 import ssl
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
-from decube.kit.errors import Invalid, system_reason
+import msgspec
+
+from decube.cli.https.status import SECRETS
+from decube.kit.clock import SystemClock
+from decube.kit.errors import Invalid, NotFound, system_reason
 from decube.kit.net.addresses import parse_address
 from decube.kit.text import decode
+from decube.model import https
+
+if TYPE_CHECKING:
+    from decube.client.kubernetes.client import KubernetesClient
 
 DIRECTORIES: Final = {
     "letsencrypt": "https://acme-v02.api.letsencrypt.org/directory",
@@ -18,23 +27,48 @@ _FILE_BYTES_MAX: Final = 256 * 1024
 _CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
 
 
+def new_settings(directory: str, email: str, trust: Path | None) -> https.AcmeSettings:
+    """Return the settings of a CA whose terms are agreed now. Raises `Invalid`."""
+    return https.AcmeSettings(
+        directory=read_directory(directory),
+        terms_agreed_at=SystemClock().now().isoformat(),
+        email=read_email(email),
+        ca_pem=read_trust_root(trust) if trust else "",
+    )
+
+
+def terms_url(directory: str) -> str:
+    """Return where a CA's terms are, or else its directory, which links to them."""
+    return "https://letsencrypt.org/repository/" if directory in DIRECTORIES.values() else directory
+
+
+async def store_settings(api: "KubernetesClient", settings: https.AcmeSettings) -> None:
+    """Replace the cluster's settings, and keep its account. Raises `DecubeError`."""
+    data = {https.SETTINGS_KEY: base64.b64encode(msgspec.json.encode(settings)).decode()}
+    try:
+        await api.patch(SECRETS, https.NAMESPACE, https.SETTINGS_SECRET, {"data": data})
+    except NotFound:
+        secret = {"metadata": {"name": https.SETTINGS_SECRET}, "data": data}
+        await api.create(SECRETS, https.NAMESPACE, secret)
+
+
 def read_directory(text: str) -> str:
     """Return the URL of a CA's directory. Raises `Invalid`."""
     url = DIRECTORIES.get(text, text)
     if not re.fullmatch(r"https://[\w.:\[\]-]+(/[!-~]*)?", url, re.ASCII):
         names = ", ".join(DIRECTORIES)
-        raise Invalid(f"--directory must be {names}, or an https:// URL", field="directory")
+        raise Invalid(f"the ACME directory must be {names}, or an https:// URL", field="directory")
     try:
         _ = urlsplit(url).port
     except ValueError as error:
-        raise Invalid(f"--directory is not a URL: {error}", field="directory") from error
+        raise Invalid(f"the ACME directory is not a URL: {error}", field="directory") from error
     return url
 
 
 def read_email(text: str) -> str:
     """Return an email address, or "". Raises `Invalid`."""
     if text and not re.fullmatch(r"[\w.+'=-]{1,64}@[\w-]+(\.[\w-]+)+", text, re.ASCII):
-        raise Invalid(f'--email is not one email address: "{text[:80]}"', field="email")
+        raise Invalid(f'"{text[:80]}" is not one email address', field="email")
     return text
 
 

@@ -37,7 +37,7 @@ async def read_directory_in_use(api: "KubernetesClient") -> str | None:
     """Return the URL of the cluster's CA, "" without one, and None if the user may not know."""
     try:
         secret = await get_or_none(api, SETTINGS_PATH)
-        text = _value(secret, https.SETTINGS_KEY)
+        text = secret_value(secret, https.SETTINGS_KEY)
         return msgspec.json.decode(text, type=https.AcmeSettings).directory
     except Denied:
         return None
@@ -63,7 +63,7 @@ async def read_certificates(api: "KubernetesClient", ingress: "Object") -> list[
         name, expires = tls.get("secretName", ""), ""
         with suppress(Denied, ValueError):
             path = SECRETS.path(metadata["namespace"], name)
-            pem = _value(await get_or_none(api, path) if name else None, "tls.crt")
+            pem = secret_value(await get_or_none(api, path) if name else None, "tls.crt")
             expires = f"{summarize_certificate(pem).validity.not_after:%Y-%m-%dT%H:%M:%SZ}"
         text = f"{problem.message}; {problem.next_step}" if problem else ""
         owner = metadata["namespace"], metadata["name"]
@@ -73,5 +73,6 @@ async def read_certificates(api: "KubernetesClient", ingress: "Object") -> list[
     return statuses
 
 
-def _value(secret: "Object | None", key: str) -> bytes:
+def secret_value(secret: "Object | None", key: str) -> bytes:
+    """Return a value of a Secret, empty if it is missing."""
     return base64.b64decode(((secret or {}).get("data") or {}).get(key) or "")

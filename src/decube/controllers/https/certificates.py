@@ -104,8 +104,10 @@ class IngressCertificateController(ObjectController[Namespace]):
             return ReconcilePlan()
         plan, teams = ReconcilePlan(requeue_after_s=_RESYNC_S), requests.hosts_of_teams(snapshot)
         problems: dict[str, CertificateProblem | None] = {}
-        for request in requests.collect_requests(ingresses):
-            problem = requests.validate_request(request, name_of(namespace), teams)
+        for request, denial in requests.review_requests(
+            snapshot, name_of(namespace), ingresses, teams
+        ):
+            problem = denial
             if (https.NAMESPACE, https.WEB_INGRESS) in map(key_of, request.ingresses):
                 problem = problem or reachable_web_urls(self._web_urls())[1]
                 _requeue(plan, _WEB_POLL_S)
@@ -135,7 +137,7 @@ class IngressCertificateController(ObjectController[Namespace]):
             extra = {"ca.crt": self._identity.ca.certificate.decode()}
         elif account := read_account(snapshot):
             name = request.record_name(uid_of(namespace), account.settings.directory)
-            job = Job(name, request.hosts, _traefik_addresses(snapshot), account)
+            job = Job(name, request.hosts, _traefik_addresses(snapshot), account, namespace)
             progress = await self._orders.advance(job, context)
         else:
             return _with_expiry(_NO_ACCOUNT, request, secret, now)

@@ -17,11 +17,14 @@ import msgspec
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from decube.controllers.https import self_check
-from decube.controllers.https.records import CaFailure, load_record, save_record
+from decube.controllers.https.limits import Limits
+from decube.controllers.https.records import CaFailure, list_records, load_record, save_record
 from decube.kit.crypto.ca import key_pem
 from decube.kit.crypto.certificates import key_matches, read_certificates, read_private_key
 from decube.kit.crypto.summary import summarize_certificate
 from decube.kit.tasks import run_in_network_thread
+from decube.kube.kinds import SECRETS
+from decube.kube.metadata import name_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -30,6 +33,7 @@ if TYPE_CHECKING:
     from decube.controllers.https.acme_client import AcmeClient
     from decube.controllers.https.records import Account, OrderRecord
     from decube.controllers.runtime.controller import ControllerContext
+    from decube.kube.api import Namespace
     from decube.model.https import CertificateProblem
 
 T = TypeVar("T")
@@ -47,6 +51,7 @@ class Job(NamedTuple):
     hosts: Sequence[str]
     nodes: Sequence[str]
     account: Account
+    namespace: Namespace
 
 
 class Progress(NamedTuple):
@@ -93,6 +98,8 @@ class AcmeOrders:
             if is_due and not record.order_url and (failed := await self._check(job, now_s)):
                 problem = None if failed.is_expected else failed.problem
                 return Progress(record.chain, record.key, problem, failed.retry_at_s)
+            if not record.written_at_s and (denial := await _open_record(job, record, context)):
+                return Progress("", "", denial, now_s + _HOUR_S)
             try:
                 if record.order_url:
                     await self._continue_order(job, record, context)
@@ -184,6 +191,17 @@ class AcmeOrders:
                 self._client = job.account, client
             client = self._client[1]
             return await run_in_network_thread(lambda: call(client)), client.retry_after_s
+
+
+async def _open_record(
+    job: Job, record: OrderRecord, context: ControllerContext
+) -> CertificateProblem | None:
+    """Count a new record towards its namespace. Return why the namespace may have no more."""
+    record.namespace, record.directory = name_of(job.namespace), job.account.settings.directory
+    record.created_at_s = now_s = context.clock.now().timestamp()
+    await context.wait_until_caches_are_current([SECRETS])
+    others = list_records(context.new_cache_snapshot(), record.namespace)
+    return Limits.of_namespace(job.namespace).check_first_order(others, record.directory, now_s)
 
 
 def plan_renewal_s(chain: str, issued_at_s: float, suggested: datetime | None) -> float:

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from decube.registry.service import Registry
 
 RECORD_LABEL: Final = "decube.io/acme-order"
+"""Its value is the namespace that ordered."""
 _KEY: Final = "record.json"
 _MESSAGE_LENGTH_MAX: Final = 600
 _REJECTED_S: Final = (300.0, 6 * 3600.0)
@@ -64,6 +65,9 @@ class OrderRecord(msgspec.Struct, kw_only=True):
     account: str = ""
     settings_version: str = ""
     written_at_s: float = 0
+    namespace: str = ""
+    directory: str = ""
+    created_at_s: float = 0
 
     def note_failure(self, failure: CaFailure, now_s: float) -> None:
         """Back off, and give up the order unless it can continue."""
@@ -108,6 +112,13 @@ def decode_record(secret: Secret) -> OrderRecord:
         return OrderRecord()
 
 
+def list_records(snapshot: CacheSnapshot, namespace: str) -> list[OrderRecord]:
+    """Return the records of a namespace, also those of deleted ones with its name."""
+    cached = snapshot.list_undecoded_objects(SECRETS, https.NAMESPACE)
+    own = (secret for secret in cached if secret.labels.get(RECORD_LABEL) == namespace)
+    return [decode_record(secret.decode()) for secret in own]
+
+
 async def load_record(registry: Registry, name: str) -> OrderRecord:
     """Read a record from the store: a stale one would repeat an order. Raises `StatusError`."""
     try:
@@ -129,6 +140,7 @@ async def save_record(registry: Registry, name: str, record: OrderRecord, now_s:
     except StatusError as error:
         if error.reason != "NotFound":
             raise
-        metadata = {"name": name, "namespace": https.NAMESPACE, "labels": {RECORD_LABEL: "true"}}
+        labels = {RECORD_LABEL: record.namespace}
+        metadata = {"name": name, "namespace": https.NAMESPACE, "labels": labels}
         secret = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data}
         await registry.create(SECRETS, secret, options)

@@ -6,20 +6,22 @@ import hashlib
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
+from decube.controllers.https.limits import Limits
 from decube.kube.kinds import INGRESSES, NAMESPACES
 from decube.kube.metadata import annotations_of, is_terminating
-from decube.kube.teams.ingresses import covers_host
+from decube.kube.teams.ingresses import covers_host, hosts_of_ingress, names_and_wildcards
 from decube.kube.teams.policy import TEAM_LABEL, team_of
 from decube.model import https
 from decube.model.https import CertificateProblem
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from decube.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.kube.api import Ingress
 
 _HOSTS_MAX: Final = 100
+_INVALID: Final = "InvalidCertificateRequest"
 _MARK: Final = https.ISSUER_KEY.encode()
 
 
@@ -31,6 +33,11 @@ class CertificateRequest:
     issuers: set[str] = field(default_factory=set)
     hosts: list[str] = field(default_factory=list)
     ingresses: list[Ingress] = field(default_factory=list)
+
+    @property
+    def created_at(self) -> str:
+        """When its oldest Ingress was created."""
+        return min(ingress["metadata"].get("creationTimestamp", "") for ingress in self.ingresses)
 
     @property
     def issuer(self) -> str:
@@ -76,6 +83,36 @@ def hosts_of_teams(snapshot: CacheSnapshot) -> dict[str, Sequence[str]]:
     return {team.name: team.hosts for n in marked if (team := team_of(n.decode()))}
 
 
+def published_hosts(snapshot: CacheSnapshot) -> list[str]:
+    """Return the hosts of the web page; none unless it is published."""
+    web = snapshot.get(INGRESSES, https.NAMESPACE, https.WEB_INGRESS)
+    return sorted(hosts_of_ingress(web)) if web else []
+
+
+def review_requests(
+    snapshot: CacheSnapshot,
+    namespace: str,
+    ingresses: Iterable[Ingress],
+    teams: Mapping[str, Sequence[str]],
+) -> Iterator[tuple[CertificateRequest, CertificateProblem | None]]:
+    """Yield the requests of a namespace, each with the reason why it is denied, if any.
+
+    The oldest come first, so that a new Ingress cannot push one that works over the limit.
+    """
+    limits = Limits.of_namespace(snapshot.get(NAMESPACES, "", namespace))
+    reserved, certificates, hosts = names_and_wildcards(published_hosts(snapshot)), 0, 0
+    for request in sorted(collect_requests(ingresses), key=lambda request: request.created_at):
+        problem = validate_request(request, namespace, teams)
+        if problem is None and namespace != https.NAMESPACE:
+            problem = limits.check_totals(certificates + 1, hosts + len(request.hosts))
+            if shared := reserved.intersection(request.hosts):  # An older server can admit it.
+                cause = f"{min(shared)} is reserved for DeCube's web page"
+                problem = CertificateProblem(_INVALID, cause, "use another host")
+        if problem is None:
+            certificates, hosts = certificates + 1, hosts + len(request.hosts)
+        yield request, problem
+
+
 def validate_request(
     request: CertificateRequest, namespace: str, teams: Mapping[str, Sequence[str]]
 ) -> CertificateProblem | None:
@@ -95,7 +132,7 @@ def validate_request(
         cause, step = f"{host} is not a host of this namespace", "see `decube manual teams`"
     else:
         return None
-    return CertificateProblem("InvalidCertificateRequest", cause, step)
+    return CertificateProblem(_INVALID, cause, step)
 
 
 def _find_foreign_host(

@@ -18,12 +18,18 @@ from typing_extensions import override
 from decube.controllers.https import requests
 from decube.controllers.https.records import RECORD_LABEL, decode_record, read_account
 from decube.controllers.runtime.controller import Controller
-from decube.controllers.runtime.plan import CreateStep, ReconcilePlan, plan_delete, plan_update
+from decube.controllers.runtime.plan import (
+    CreateStep,
+    EventToRecord,
+    ReconcilePlan,
+    plan_delete,
+    plan_update,
+)
 from decube.controllers.runtime.watches import Watch
 from decube.kit.net.addresses import Address
 from decube.kube.api import ConfigMap, Namespace
 from decube.kube.kinds import CONFIG_MAPS, INGRESSES, NAMESPACES, SECRETS, SERVICES
-from decube.kube.metadata import annotations_of, key_of, name_of, namespace_of, uid_of
+from decube.kube.metadata import annotations_of, name_of, namespace_of, uid_of
 from decube.kube.teams.policy import TEAM_LABEL
 from decube.model import https
 from decube.model.https import ROUTES_CONFIG_MAP, CertificateProblem
@@ -33,17 +39,28 @@ if TYPE_CHECKING:
 
     from decube.controllers.https.requests import CertificateRequest
     from decube.controllers.runtime.plan import Step
-    from decube.controllers.runtime.snapshot import CacheSnapshot
+    from decube.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.kube.api import Ingress
 
 _KEY: Final = ("", https.NAMESPACE)
 _PRIORITY: Final = 1_000_000_000
 """Above the routes of Ingresses, whose priority is the length of their rule."""
+_WEB_PRIORITY: Final = 2**63 - 1001
+"""The highest that Traefik accepts. Admission keeps those of Ingresses below it."""
 _HOSTS_PER_ROUTER: Final = 50
+_HOST_BYTES_MAX: Final = 800_000
+"""The room for hosts in the ConfigMap, which holds 1 MiB."""
+_NO_ROOM: Final = "the cluster has too many hosts with certificates: no redirects and no challenges"
 _RESYNC_S: Final = 600.0
 _WEB_POLL_S: Final = 5.0
 _UNUSED_RECORD_S: Final = 30 * 86_400
+_REDIRECT: Final = {"middlewares": ["https"], "service": "noop@internal"}
 _CHALLENGE: Final = r"PathRegexp(`^/\.well-known/acme-challenge/[A-Za-z0-9_-]+$`)"
+
+
+def _affects_routes(namespace: CachedObject) -> bool:
+    has_limit = namespace.raw_json_contains(https.LIMIT_ANNOTATION.encode())
+    return namespace.key == _KEY or TEAM_LABEL in namespace.labels or has_limit
 
 
 class IngressRouteController(Controller[Namespace]):
@@ -52,9 +69,7 @@ class IngressRouteController(Controller[Namespace]):
     name = "ingress-route-controller"
     kind = NAMESPACES
     watches = (
-        Watch(
-            NAMESPACES, lambda new, _: [_KEY] if new.key == _KEY or TEAM_LABEL in new.labels else []
-        ),
+        Watch(NAMESPACES, lambda new, _: [_KEY] if _affects_routes(new) else []),
         Watch(
             INGRESSES,
             lambda *_: [_KEY],
@@ -75,11 +90,17 @@ class IngressRouteController(Controller[Namespace]):
             return ReconcilePlan()
         current = snapshot.get(CONFIG_MAPS, https.NAMESPACE, ROUTES_CONFIG_MAP)
         valid = list(_valid_requests(snapshot))
-        if current is None and not valid:
+        web = requests.published_hosts(snapshot)
+        if current is None and not valid and not web:
             return ReconcilePlan()
-        web = _hosts(valid, lambda i: key_of(i) == (https.NAMESPACE, https.WEB_INGRESS))
-        data = {"routes.yaml": msgspec.json.encode(self._routes(valid, web, snapshot)).decode()}
+        routed, left_out = _split_by_room(valid)
+        data = {"routes.yaml": msgspec.json.encode(self._routes(routed, web, snapshot)).decode()}
         plan = ReconcilePlan(requeue_after_s=_WEB_POLL_S if web else _RESYNC_S)
+        plan.events += [
+            EventToRecord("RoutesFull", _NO_ROOM, is_warning=True, involved_object=ingress)
+            for request in left_out
+            for ingress in request.ingresses
+        ]
         if current is None:
             created: ConfigMap = {
                 "apiVersion": "v1",
@@ -102,18 +123,18 @@ class IngressRouteController(Controller[Namespace]):
         )
         routers = _routers("redirect", redirected, f"!PathPrefix(`{https.CHALLENGE_PATH}`)")
         for router in routers.values():
-            router |= {"middlewares": ["https"], "service": "noop@internal"}
+            router.update(_REDIRECT)
         services: dict[str, Any] = {}
         if api := snapshot.get(SERVICES, "default", "kubernetes"):
             ordered = _hosts([request for request in valid if request.issuer == https.ACME])
             routers |= _routers("challenges", ordered, _CHALLENGE)
             services["challenges"] = _service(f"https://{Address(api['spec']['clusterIP'], 443)}")
-        if web and (urls := reachable_web_urls(self._web_urls())[0]):
-            for name, router in _routers("web", web, "PathPrefix(`/`)").items():
-                secure = {"entryPoints": ["websecure"], "tls": {}}
-                routers[name] = router | secure | {"middlewares": ["published"]}
+        if web:
             # Only one server, because sign-in codes and sessions are in its memory.
-            services["web"] = _service(urls[0])
+            urls = reachable_web_urls(self._web_urls())[0][:1]
+            name = "web" if urls else "unavailable"
+            services[name] = _service(*urls)
+            routers |= _web_routers(web, name, has_challenges="challenges" in services)
         http = {
             "routers": routers,
             "services": services,
@@ -144,9 +165,21 @@ def _valid_requests(snapshot: CacheSnapshot) -> Iterator[CertificateRequest]:
         by_namespace[namespace_of(ingress)].append(ingress)
     teams = requests.hosts_of_teams(snapshot) if by_namespace else {}
     for namespace, ingresses in by_namespace.items():
-        for request in requests.collect_requests(ingresses):
-            if requests.validate_request(request, namespace, teams) is None:
-                yield request
+        reviewed = requests.review_requests(snapshot, namespace, ingresses, teams)
+        yield from (request for request, denial in reviewed if denial is None)
+
+
+def _split_by_room(
+    valid: Sequence[CertificateRequest],
+) -> tuple[list[CertificateRequest], list[CertificateRequest]]:
+    """Return the oldest requests whose routes fit into the ConfigMap, and the others."""
+    ordered, used = sorted(valid, key=lambda request: request.created_at), 0
+    for index, request in enumerate(ordered):
+        # A host can be in two rules, each with its separator and its share of a router.
+        used += sum(2 * (len(msgspec.json.encode(_matcher(host))) + 8) for host in request.hosts)
+        if used > _HOST_BYTES_MAX:
+            return ordered[:index], ordered[index:]
+    return ordered, []
 
 
 def _hosts(
@@ -164,12 +197,13 @@ def _hosts(
     )
 
 
+def _matcher(host: str) -> str:
+    return f"HostRegexp(`^[^.]+{re.escape(host[1:])}$`)" if "*" in host else f"Host(`{host}`)"
+
+
 def _routers(service: str, hosts: Sequence[str], condition: str) -> dict[str, dict[str, Any]]:
     """Return routers for some requests of these hosts, which the API has validated as DNS names."""
-    matchers = [
-        f"HostRegexp(`^[^.]+{re.escape(host[1:])}$`)" if "*" in host else f"Host(`{host}`)"
-        for host in hosts
-    ]
+    matchers = list(map(_matcher, hosts))
     return {
         f"{service}-{start}": {
             "entryPoints": ["web"],
@@ -181,8 +215,30 @@ def _routers(service: str, hosts: Sequence[str], condition: str) -> dict[str, di
     }
 
 
-def _service(url: str) -> dict[str, Any]:
-    return {"loadBalancer": {"servers": [{"url": url}], "serversTransport": "servers"}}
+def _web_routers(
+    hosts: Sequence[str], service: str, *, has_challenges: bool
+) -> dict[str, dict[str, Any]]:
+    """Return routers that leave no request of these hosts, on either port, to another route.
+
+    That includes challenges, with which another ACME account could get a certificate.
+    """
+    secure = {"entryPoints": ["websecure"], "tls": {}, "middlewares": ["published"]}
+    challenges = {"service": "challenges"} if has_challenges else _REDIRECT
+    return {
+        name: router | changes | {"priority": _WEB_PRIORITY}
+        for prefix, condition, changes in (
+            (service, "PathPrefix(`/`)", secure),
+            ("web-redirect", f"!{_CHALLENGE}", _REDIRECT),
+            ("web-challenges", _CHALLENGE, challenges),
+        )
+        for name, router in _routers(prefix, hosts, condition).items()
+    }
+
+
+def _service(*urls: str) -> dict[str, Any]:
+    """Return a service of Traefik. Without a URL, it responds with 503."""
+    servers = {"servers": [{"url": url} for url in urls]} if urls else {}
+    return {"loadBalancer": {**servers, "serversTransport": "servers"}}
 
 
 def _plan_record_cleanup(

@@ -48,7 +48,7 @@ def find_ingress_violations(ingress: Ingress, team: Team) -> Iterator[str]:
         yield "each rule needs a host"
     if not all(tls.get("hosts") for tls in spec.get("tls", ())):
         yield "each entry of tls needs hosts"
-    for host in _hosts(ingress):
+    for host in hosts_of_ingress(ingress):
         if not covers_host(team.hosts, host):
             yield f'the host "{host}" is not among its hosts ({", ".join(team.hosts) or "none"})'
     if any(_UNSAFE_IN_PATH.search(path.get("path", "")) for path in _paths(ingress)):
@@ -68,7 +68,7 @@ def find_taken_host(ingress: Ingress, patterns: Iterable[str]) -> str:
     patterns = tuple(patterns)
     wildcards = {f"*.{pattern.partition('.')[2]}" for pattern in patterns}
     routed = (rule.get("host", "") for rule in ingress["spec"].get("rules", ()))
-    covered = (host for host in _hosts(ingress) if covers_host(patterns, host))
+    covered = (host for host in hosts_of_ingress(ingress) if covers_host(patterns, host))
     return next(covered, "") or next(filter(wildcards.__contains__, routed), "")
 
 
@@ -96,11 +96,17 @@ def dashed_name(name: str) -> str:
     return re.sub(r"[^a-z0-9]+", "-", name)
 
 
-def _hosts(ingress: Ingress) -> Iterable[str]:
+def hosts_of_ingress(ingress: Ingress) -> Iterable[str]:
+    """Return the hosts of an Ingress's rules and certificates."""
     spec = ingress["spec"]
     routed = [rule.get("host", "") for rule in spec.get("rules", ())]
     certified = [host for tls in spec.get("tls", ()) for host in tls.get("hosts") or ()]
     return filter(None, dict.fromkeys((*routed, *certified)))
+
+
+def names_and_wildcards(hosts: Iterable[str]) -> set[str]:
+    """Return the names with which a certificate is valid for one of these hosts."""
+    return {name for host in hosts for name in (host, f"*.{host.partition('.')[2]}")}
 
 
 def _paths(ingress: Ingress) -> Iterator[HTTPIngressPath]:

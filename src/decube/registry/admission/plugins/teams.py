@@ -5,6 +5,7 @@ team is checked at the next change of its rules or annotations, so that it can s
 
 Host names are compared in the watch caches. The transaction requires that no team has changed
 since, and for a team's new host names also no Ingress, so two servers cannot both give one away.
+The same holds for the host of the published web page.
 """
 
 from __future__ import annotations
@@ -22,6 +23,8 @@ from decube.kube.node_users import node_name_of_user
 from decube.kube.pods import TEAM_ANNOTATION, init_and_regular_containers
 from decube.kube.teams import ingresses, pods
 from decube.kube.teams.policy import TEAM_LABEL, Team, annotation_key, team_of
+from decube.model import https
+from decube.registry.admission.plugins import published_host
 from decube.registry.admission.plugins.pod_security import POD_SECURITY_KINDS, pod_or_template_of
 from decube.registry.admission.plugins.priority import priority_of_class
 from decube.registry.cpu_cost import estimate_validation_cpu_cost
@@ -42,6 +45,7 @@ TEAM_KINDS: Final = POD_SECURITY_KINDS | {INGRESSES.group_resource}
 _LABEL_BYTES: Final = f'"{TEAM_LABEL}"'.encode()
 _TEAMS: Final = KeyRange(TEAMS_VERSION_KEY)
 _INGRESSES: Final = KeyRange.prefix(INGRESSES.key_prefix.encode())
+_WEB_INGRESS: Final = KeyRange(INGRESSES.key(https.NAMESPACE, https.WEB_INGRESS))
 _VIOLATIONS_MAX: Final = 10
 
 
@@ -128,7 +132,7 @@ async def _validate_ingress(
     old = attributes.old
     if old and (old["spec"], annotations_of(old)) == (ingress["spec"], annotations_of(ingress)):
         return
-    attributes.extra = ExtraTxnOperations((await listers.require_unchanged(NAMESPACES, _TEAMS),))
+    attributes.extra = await _check_published_host(ingress, listers)
     teams = await _list_teams(listers)
     weight = await estimate_validation_cpu_cost(INGRESSES, cast("Object", ingress))
     if own := teams.get(attributes.namespace):
@@ -143,6 +147,18 @@ async def _validate_ingress(
             attributes.options.add_warnings(["a rule without a host also matches those of teams"])
     if teams:
         await _reject_ambiguous_backends(ingress, teams, listers)
+
+
+async def _check_published_host(ingress: Ingress, listers: ObjectLister) -> ExtraTxnOperations:
+    """Keep the web page's host to itself, and return the guard against concurrent claims."""
+    same_teams = await listers.require_unchanged(NAMESPACES, _TEAMS)
+    if published_host.is_web_ingress(ingress):
+        same_ingresses = await listers.require_unchanged(INGRESSES, _INGRESSES)
+        await published_host.require_no_rivals(ingress, listers)
+        return ExtraTxnOperations((same_teams, same_ingresses))
+    same_web = await listers.require_unchanged(INGRESSES, _WEB_INGRESS)
+    await published_host.reject_rival(ingress, listers)
+    return ExtraTxnOperations((same_teams, same_web))
 
 
 async def _reject_ambiguous_backends(
