@@ -132,6 +132,11 @@ class Application:
                 "DELETE", self._path(obj), {**options, "propagationPolicy": "Background"}
             )
 
+    async def delete_pod(self, pod: Object) -> None:
+        """Delete one of its pods."""
+        with suppress(NotFound):
+            await self.api.call("DELETE", PODS.path(self.namespace, pod["metadata"]["name"]))
+
     def _path(self, obj: Object) -> str:
         return RESOURCES[obj["kind"]].path(self.namespace, obj["metadata"]["name"])
 

@@ -19,7 +19,12 @@ from decube.applications.names import (
     reference_of,
 )
 from decube.applications.objects import claims_of, external_claims, needs_replacement
-from decube.applications.workload_state import WorkloadState, judge, restart_counts
+from decube.applications.workload_state import (
+    WorkloadState,
+    is_unacknowledged,
+    judge,
+    restart_counts,
+)
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Unavailable
 
@@ -31,6 +36,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.resource import Object
 
 _POLL_S: Final = 0.3
+_ACKNOWLEDGEMENT_S_MAX: Final = 20.0
 _RESTORE_TIMEOUT_S_MIN: Final = 120.0
 
 
@@ -53,6 +59,7 @@ class Rollout:
         self._clock = SystemClock()
         self._renewed_s = self._clock.monotonic_s()
         self._revision: Revision | None = None
+        self._unacknowledged_since_s: dict[str, float] = {}
 
     async def run(
         self, revision: Revision, objects: Sequence[Object], history: Sequence[Revision]
@@ -161,6 +168,7 @@ class Rollout:
     ) -> list[tuple[Object, WorkloadState]]:
         """Start what can start, drop from `pending` what is ready, and return what waits."""
         waiting, pods = [], await self._application.pods()
+        await self._replace_stranded(pods)
         for service, workload in list(pending.items()):
             needs = workload["metadata"]["annotations"].get(DEPENDS_ON_ANNOTATION, "").split(",")
             if awaited := [name for name in needs if name in pending]:
@@ -183,6 +191,20 @@ class Rollout:
             else:
                 waiting.append((workload, state))
         return waiting
+
+    async def _replace_stranded(self, pods: Sequence[Object]) -> None:
+        """Delete the replicas that went to a node that had just failed, so that others come.
+
+        Their eviction would take five minutes. With a volume, no other node could run them.
+        """
+        now_s = self._clock.monotonic_s()
+        for pod in pods:
+            if is_unacknowledged(pod) and not claims_of(pod):
+                since_s = self._unacknowledged_since_s.setdefault(pod["metadata"]["uid"], now_s)
+                if now_s - since_s > _ACKNOWLEDGEMENT_S_MAX:
+                    await self._application.delete_pod(pod)
+                    text = f"the node {pod['spec']['nodeName']} does not respond: replacing the pod"
+                    self._observer.progress(f"pod/{pod['metadata']['name']}", text)
 
     async def _free_claims(self, workload: Object, references: set[str]) -> bool:
         """Stop former workloads with the same volumes, as of a renamed service.

@@ -63,6 +63,16 @@ def judge(workload: Object, pods: Sequence[Object], earlier: Mapping[str, int]) 
     return state
 
 
+def is_unacknowledged(pod: Object) -> bool:
+    """Return whether a replica has a node, whose agent has not reported anything about it."""
+    metadata = pod["metadata"]
+    is_replica = any(owner["kind"] == "ReplicaSet" for owner in metadata.get("ownerReferences", ()))
+    is_bound = pod["spec"].get("nodeName") and not metadata.get("deletionTimestamp")
+    return bool(
+        is_replica and is_bound and not pod["status"].get("startTime") and not _statuses(pod)
+    )
+
+
 def _statuses(pod: Object) -> list[Object]:
     status = pod.get("status") or {}
     return [*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())]

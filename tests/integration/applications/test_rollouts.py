@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import signal
+from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -18,6 +19,15 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 WEB = "services: {web: {image: 'web:1', healthcheck: {test: 'true'}, %s}}"
+PLACED = "deploy: {placement: {constraints: [node.labels.placed==here]}}"
+SILENT_NODE = """
+apiVersion: v1
+kind: Node
+metadata: {name: silent, labels: {placed: here}}
+status:
+  allocatable: {cpu: "1", memory: 1Gi, pods: "10"}
+  conditions: [{type: Ready, status: "True"}]
+"""
 MANY_KEYS = """
 services:
   web:
@@ -121,6 +131,30 @@ def test_one_command_deploys_at_a_time_and_can_be_interrupted(
     assert state() == "ready"
 
 
+def test_a_pod_on_a_silent_node_is_replaced(
+    server: Orchestrator, variables: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A deployment right after the loss of a node waited five minutes for the pod's eviction."""
+    monkeypatch.setattr("decube.applications.rollout._ACKNOWLEDGEMENT_S_MAX", 2.0)
+    (tmp_path / "compose.yaml").write_text(WEB % PLACED)
+    working = server.kubectl("get", "nodes", "-oname").strip()
+    server.kubectl("create", "-f-", given=SILENT_NODE)
+
+    def move_the_label() -> None:
+        pods = ("get", "pods", "-nmoved", "-ojsonpath={..nodeName}")
+        wait_until(lambda: "silent" in server.kubectl(*pods), "the pod is on the silent node")
+        server.kubectl("label", "node/silent", "placed-")
+        server.kubectl("label", working, "placed=here")
+
+    with ThreadPoolExecutor(1) as pool:
+        moving = pool.submit(move_the_label)
+        done = InnerCli(variables)("deploy", "--name", "moved", "--timeout", "1m")
+        moving.result()
+    server.kubectl("delete", "node/silent")
+    assert "the node silent does not respond" in done.stderr
+    assert done.returncode == 0, done.stderr
+
+
 def test_the_role_edit_in_one_namespace_suffices(
     server: Orchestrator, variables: dict[str, str], tmp_path: Path
 ) -> None:
@@ -131,8 +165,14 @@ def test_the_role_edit_in_one_namespace_suffices(
     (tmp_path / "kubeconfig").write_text(json.dumps(kubeconfig))
     (tmp_path / "compose.yaml").write_text(WEB % "ports: ['80:80'], environment: {A: b}")
     cli = InnerCli(variables | {"KUBECONFIG": str(tmp_path / "kubeconfig")})
-    done = cli("deploy", "--name", "blog", "-n", "team", "--domain", "blog.test")
+    deploy = ("deploy", "--name", "blog", "-n", "team", "--domain")
+    done = cli(*deploy, "blog.example", "--agree-tos", "--acme-directory=https://127.0.0.1:1/")
+    assert "ask an administrator to run `decube https enable --agree-tos`" in done.stderr
+    done = cli(*deploy, "blog.test", "--no-wait")
     assert done.stdout.endswith(" at https://blog.test\n"), done.stderr
+    done = cli(*deploy, "blog.test", "--timeout", "1s")
+    assert "revision 1 of blog is running, but blog.test does not work" in done.stderr
+    assert "`decube addons enable ingress`" in done.stderr
     assert "--namespace" in cli("apps", "list").stderr
     assert cli("apps", "list", "-n", "team", "-o", "name").stdout == "blog\n"
     assert cli("apps", "remove", "blog", "-n", "team").returncode == 0

@@ -215,10 +215,12 @@ def test_a_domain_is_served_without_a_gap(tmp_path: Path) -> None:
         cluster.agents[0].images.mkdir()
         archive.rename(cluster.agents[0].images / archive.name)
         shop = Shop(cluster, tmp_path / "shop")
-        done = shop.deploy("VERSION=one", "--domain", "shop.test", "--certificate", "none")
+        done = shop.deploy(
+            "VERSION=one", "--domain=shop.test", "--certificate=none", "--enable-ingress"
+        )
         assert done.stdout == "revision 1 of shop is running at http://shop.test\n", done.stderr
         shop.url = shop.url.removesuffix(":8088")
-        wait_until(lambda: shop.page() == "hello one $(HOME)", "the domain is served")
+        assert shop.page() == "hello one $(HOME)"
         with shop.under_load() as pages:
             assert shop.deploy("VERSION=two").stdout.endswith(" at http://shop.test\n")
             assert shop.deploy("VERSION=three\nSTART='exit 9'").returncode != 0
@@ -227,7 +229,6 @@ def test_a_domain_is_served_without_a_gap(tmp_path: Path) -> None:
 
         done = shop.deploy("VERSION=two", "--certificate", "auto")
         assert done.stdout.endswith(" at https://shop.test\n"), done.stderr
-        wait_until(lambda: "shop.test-tls" in str(shop.objects("secrets")), "it has a certificate")
         assert shop.deploy("VERSION=two").returncode == 0
         assert "shop.test-tls" in str(shop.objects("secrets"))
 

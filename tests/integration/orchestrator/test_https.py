@@ -8,18 +8,20 @@ from __future__ import annotations
 import base64
 import http.client
 import json
+import re
 import ssl
 import threading
 from contextlib import ExitStack, closing
 from http.server import BaseHTTPRequestHandler, HTTPServer
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pytest
-from tests.support.cli import InnerCli
+from tests.support.cli import Cli, InnerCli
 from tests.support.network.pebble import ADDRESS, DIRECTORY, Pebble, running_pebble
 from tests.support.network.switch import Switch
 from tests.support.nodes.agent import Cluster
 from tests.support.orchestrator.https import ingress, wait_for_certificate
+from tests.support.tools import require
 from tests.support.waiting import wait_until
 
 from decube.kit.crypto.certificates import certificate_info, read_certificates
@@ -28,11 +30,16 @@ from decube.kube.teams.policy import TEAM_LABEL, annotation_key
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-
-    from tests.support.cli import Cli
+    from pathlib import Path
 
 pytestmark = pytest.mark.requires("pebble", "pebble-challtestsrv", "root")
 ORDER = "Added order"
+OTHER_CLASS = """
+apiVersion: networking.k8s.io/v1
+kind: IngressClass
+metadata: {name: other, annotations: {ingressclass.kubernetes.io/is-default-class: "true"}}
+spec: {controller: example.com/other}
+"""
 
 
 class Lab(NamedTuple):
@@ -168,6 +175,43 @@ def test_the_self_check_names_the_cause_and_orders_nothing(lab: Lab) -> None:
     wait_for_certificate(lab.server, "unknown")
 
 
+def test_deploy_asks_once_and_ends_with_a_certificate_or_the_cause(
+    lab: Lab, tmp_path: Path
+) -> None:
+    server, file = lab.server, tmp_path / "compose.yaml"
+    variables = {
+        "KUBECONFIG": str(server.kubeconfig),
+        "PATH": str(require("decube-compose").parent),
+    }
+    cli, deploy = InnerCli(variables), ("deploy", "-f", str(file), "--name", "app", "--domain")
+    lab.cli("https", "disable")
+    file.write_text("services: {web: {image: a, ports: ['80:80'], healthcheck: {test: 'true'}}}")
+    first = (*deploy, "app.example", "--acme-directory", DIRECTORY, "--timeout=1s")
+    assert re.search("add --enable-ingress to .* and --agree-tos to ", cli(*first).stderr)
+    _, shown = Cli(variables).on_a_terminal(*first, typed="n\n", after="[y/N]")
+    assert f"terms of service ({DIRECTORY})" in shown
+    assert "ACME CA: none" in lab.cli("https", "status").stdout
+
+    server.kubectl("create", "-f-", given=OTHER_CLASS)
+    _, shown = Cli(variables).on_a_terminal(*first, typed="y\n", after="[y/N]")
+    assert "web is not ready" in shown  # There is no node yet.
+    assert f"ACME CA: {DIRECTORY}" in lab.cli("https", "status").stdout
+
+    lab.enable()
+    lab.pebble.add_host("app.example", ADDRESS)
+    with server.simulated_nodes(1):
+        done = cli(*deploy, "app.example")
+        assert done.stdout == "revision 2 of app is running at https://app.example\n", done.stderr
+        assert "app.example-tls" in server.kubectl("get", "secrets", "-napp")
+        assert cli(*deploy, "typo.example", "--no-wait").returncode == 0
+        wait_until(lambda: "DNS has no" in cli("https", "status", "-napp").stdout, "it is checked")
+        done = cli(*deploy, "typo.example", "--timeout=1s")
+    assert "typo.example does not work: DNS has no address" in done.stderr
+    assert (done.returncode != 0, done.stdout) == (True, "")
+    server.kubectl("delete", "ingress", "-napp", "--all")
+    server.kubectl("delete", "ingressclass", "other")
+
+
 def test_a_failed_validation_is_not_repeated_after_a_restart(lab: Lab) -> None:
     lab.enable("--no-self-check")
     lab.pebble.add_host("firewall.example", lab.closed_address)
@@ -216,10 +260,65 @@ def test_the_ingress_ca_is_not_the_clusters_and_spares_other_secrets(lab: Lab) -
 def test_the_web_page_is_not_published_without_access_control(lab: Lab) -> None:
     done = lab.cli("https", "publish", "decube.example", "--certificate", "cluster-ca")
     assert "cannot publish the web page: access control is off" in done.stderr
-    assert "PathPrefix(`/`)" not in lab.routes()
+    assert 'service\\":\\"web\\"' not in lab.routes()
     with closing(http.client.HTTPConnection(lab.server.rest_address)) as connection:
         connection.request("GET", "/", headers={"Decube-Published": "true"})
         assert connection.getresponse().status == 403
+
+
+def test_the_host_of_the_web_page_is_reserved(lab: Lab) -> None:
+    """Whoever could create an Ingress got the requests for it, with their tokens."""
+
+    def rejection(namespace: str, item: dict[str, Any]) -> str:
+        file = lab.server.directory / "ingress.json"
+        file.write_text(json.dumps(item))
+        return lab.cli("apply", "-n", namespace, "-f", str(file)).stderr
+
+    def with_priority(key: str, value: str) -> dict[str, Any]:
+        item = ingress("other", "cluster-ca")
+        item["metadata"]["annotations"][f"traefik.ingress.kubernetes.io/{key}"] = value
+        return item
+
+    web = ingress("decube-web", "cluster-ca", "decube.corp.example")
+    rivals = [
+        (ingress("other", "acme", "decube.corp.example"), "the host of DeCube's web page"),
+        (ingress("other", "cluster-ca", "*.corp.example"), "covers DeCube's web page"),
+        (with_priority("router.priority", str(2**63 - 1001)), "could outrank"),
+        (with_priority("router.PRIORITY", hex(2**63 - 1001)), "could outrank"),
+    ]
+    for rival, _ in rivals:
+        assert rejection("default", rival) == ""
+        assert "the Ingress default/other" in rejection("kube-system", web)
+        lab.server.objects.delete(INGRESSES, "other")
+    assert rejection("kube-system", web) == ""
+    for rival, cause in rivals:
+        assert cause in rejection("default", rival)
+    assert rejection("default", with_priority("router.priority", "1000")) == ""
+    assert lab.cli("https", "unpublish").returncode == 0
+    assert rejection("default", rivals[0][0]) == ""
+
+
+def test_a_namespace_orders_only_its_share(lab: Lab) -> None:
+    def problems() -> list[str]:
+        status = json.loads(lab.cli("https", "status", "-n", "busy", "-o", "json").stdout)
+        return [c["problem"] or c["expires"][:2] for c in status["certificates"]]
+
+    def allow(certificates: int) -> None:
+        limit = f"decube.io/certificates-max={certificates}"
+        lab.server.kubectl("annotate", "namespace", "busy", "--overwrite", limit)
+
+    lab.enable()
+    before = lab.pebble.count(ORDER)
+    lab.server.kubectl("create", "namespace", "busy")
+    allow(3)
+    for name in ("first", "second"):
+        lab.pebble.add_host(f"{name}.example", ADDRESS)
+        lab.server.kubectl("create", "-nbusy", "-f-", given=json.dumps(ingress(name, "acme")))
+    wait_until(lambda: problems()[0] == "20" and "a week" in problems()[1], "only one is ordered")
+    assert lab.pebble.count(ORDER) == before + 1
+    allow(5)
+    wait_until(lambda: problems() == ["20", "20"], "both have certificates")
+    lab.server.kubectl("delete", "ingress", "-nbusy", "--all")
 
 
 def test_a_team_that_loses_a_host_gets_no_more_certificates_for_it(lab: Lab) -> None:

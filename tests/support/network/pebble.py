@@ -33,7 +33,7 @@ DIRECTORY: Final = f"https://{ADDRESS}:14000/dir"
 
 
 class Pebble:
-    """A running CA that requires an external account."""
+    """A running CA."""
 
     def __init__(self, directory: Path) -> None:
         self.log = directory / "pebble.log"
@@ -76,7 +76,9 @@ class Pebble:
 
 
 @contextmanager
-def running_pebble(directory: Path, lifetime_s: int = 90 * 86_400) -> Iterator[Pebble]:
+def running_pebble(
+    directory: Path, lifetime_s: int = 90 * 86_400, *, needs_eab: bool = True
+) -> Iterator[Pebble]:
     """Run the CA and its name server in the current network."""
     directory.mkdir()
     pebble, validity = Pebble(directory), Validity(SystemClock().now(), timedelta(days=1))
@@ -93,7 +95,7 @@ def running_pebble(directory: Path, lifetime_s: int = 90 * 86_400) -> Iterator[P
         "privateKey": str(directory / "pair.pem"),
         "httpPort": 80,
         "keyAlgorithm": "ecdsa",
-        "externalAccountBindingRequired": True,
+        "externalAccountBindingRequired": needs_eab,
         "externalAccountMACKeys": {EAB_KEY_ID: EAB_KEY},
         "domainBlocklist": ["blocked.example"],
         "retryAfter": {"authz": 1, "order": 1},

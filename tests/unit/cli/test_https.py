@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     "text", ["http://ca.test/", "ca.test", "https://a:b@ca.test", "https://a:x"]
 )
 def test_a_directory_is_an_https_url(text: str) -> None:
-    with pytest.raises(Invalid, match="--directory"):
+    with pytest.raises(Invalid, match="the ACME directory"):
         settings.read_directory(text)
 
 

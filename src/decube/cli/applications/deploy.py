@@ -2,18 +2,18 @@
 
 import os
 import sys
-from contextlib import redirect_stdout
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 from cyclopts import App, Parameter
 
+from decube.cli.applications.domain_setup import Requirement, SetupOptions, find_missing, set_up
 from decube.cli.options import Output
 from decube.cli.orchestrator.options import Session, WaitingCluster
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import escape_controls
-from decube.kit.errors import DecubeError, Denied, Invalid
+from decube.kit.errors import DecubeError, Invalid
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -54,6 +54,9 @@ class DeployOptions:
         Literal["auto", "acme", "cluster-ca", "none"] | None,
         Parameter(help="Who issues the certificates; auto is cluster-ca for private names."),
     ] = None
+    no_wait: Annotated[
+        bool, Parameter(help="Neither check nor wait for what the domains need.")
+    ] = False
 
     def flags(self, earlier: dict[str, Any]) -> dict[str, Any]:
         """Return the profiles and the options of `x-decube` of these flags, or of earlier ones."""
@@ -73,6 +76,7 @@ class DeployOptions:
 def deploy(
     *,
     options: DeployOptions = DeployOptions(),
+    setup: SetupOptions = SetupOptions(),
     dry_run: Annotated[
         bool,
         Parameter(
@@ -85,13 +89,15 @@ def deploy(
     """Run the Compose file or the Dockerfile of this directory in the cluster.
 
     It builds the images, starts the services in order, and waits up to 10
-    minutes for them. If one fails, the previous version keeps running. The
+    minutes for them. If one fails, the previous version keeps running. Then it
+    waits up to 2 minutes until the domains have their certificates. The
     namespace is the application's name unless you give one. Volumes are never
     deleted. See `decube manual compose`.
 
     For example:
 
         decube deploy --domain shop.example.com
+        decube deploy --domain shop.example.com --enable-ingress --agree-tos
         decube deploy -f compose.yaml -f production.yaml --profile workers
         decube deploy --dry-run -o yaml
     """
@@ -99,6 +105,8 @@ def deploy(
         raise Invalid("give either --domain or --no-domain", field="domain")
     if options.profile and options.no_profile:
         raise Invalid("give either --profile or --no-profile", field="profile")
+    if options.no_wait and (setup.enable_ingress or setup.agree_tos):
+        raise Invalid("--no-wait cannot set up the cluster: leave it out once", field="no-wait")
     inputs, warnings = _load(options, options.profile)
     namespace = cluster.namespace or inputs.project.name
     is_printed = dry_run and output != "table"
@@ -114,7 +122,7 @@ def deploy(
     if is_printed:
         _print_objects(objects, namespace, output)
     else:
-        _Deployment(inputs, options, cluster, namespace).run(flags, output, dry_run=dry_run)
+        _Deployment(inputs, options, cluster, namespace).run(flags, setup, output, dry_run=dry_run)
 
 
 def _load(options: DeployOptions, profiles: "Sequence[str]") -> "tuple[Inputs, list[str]]":
@@ -151,20 +159,18 @@ class _Deployment:
     cluster: WaitingCluster
     namespace: str
 
-    def run(self, flags: dict[str, Any], output: str, *, dry_run: bool) -> None:
+    def run(
+        self, flags: dict[str, Any], setup: SetupOptions, output: str, *, dry_run: bool
+    ) -> None:
         from decube.cli.applications.builds import check_builds
 
         if not dry_run:
             check_builds(self.inputs.project)
-        lacks_ingress = self.cluster.run(lambda s: self._prepare(s, flags, dry_run=dry_run))
+        missing = self.cluster.run(lambda s: self._prepare(s, flags, dry_run=dry_run))
         if dry_run:
             return
-        if lacks_ingress:
-            from decube.cli.addons.commands import enable
-
-            print("a domain needs an ingress controller: enabling the add-on", file=sys.stderr)
-            with redirect_stdout(sys.stderr):
-                enable("ingress", cluster=self.cluster)
+        if missing:
+            set_up(missing, setup, self.cluster)
         self.cluster.run(lambda session: self._roll_out(session, flags, output))
 
     def _application(self, session: Session) -> "Application":
@@ -172,25 +178,20 @@ class _Deployment:
 
         return Application(session.api, self.namespace, self.inputs.project.name)
 
-    async def _prepare(self, session: Session, flags: dict[str, Any], *, dry_run: bool) -> bool:
-        """Return whether the cluster needs an ingress controller."""
+    async def _prepare(
+        self, session: Session, flags: dict[str, Any], *, dry_run: bool
+    ) -> list[Requirement]:
+        """Return what the cluster lacks for the domains."""
         from decube.applications.revisions import read_revisions, require_unlocked
-        from decube.client.kubernetes.resource import Resource
 
         application = self._application(session)
         inputs = self.inputs._replace(salt=await application.salt())
         objects = _translate(inputs, flags, is_shown=False)
         if dry_run:
             await _print_changes(application, objects)
-            return False
+            return []
         require_unlocked(await read_revisions(session.api, self.namespace, application.name))
-        if not any(obj["kind"] == "Ingress" for obj in objects):
-            return False
-        try:
-            classes = await session.api.list(Resource("networking.k8s.io/v1", "ingressclasses"), {})
-        except Denied:
-            return False  # the controller is then an administrator's concern
-        return not classes[0]
+        return [] if self.options.no_wait else await find_missing(session.api, objects)
 
     async def _roll_out(self, session: Session, flags: dict[str, Any], output: str) -> None:
         from decube.applications.accounts import read_accounts
@@ -200,6 +201,7 @@ class _Deployment:
         from decube.applications.rollout import Rollout
         from decube.cli.applications.builds import build_images
         from decube.cli.applications.display import RolloutDisplay, print_result
+        from decube.cli.applications.domain_wait import WAIT_S, wait_for_domains
 
         application = self._application(session)
         await application.ensure_namespace()
@@ -217,6 +219,9 @@ class _Deployment:
         running = await rollout.run(revision, objects, history)
         # Only the file takes an external volume back, and not a rollback.
         await application.mark_claims(own_claims(objects), as_external=False)
+        if not self.options.no_wait:
+            result = f"revision {running.number} of {application.name} is running"
+            await wait_for_domains(application, result, self.cluster.timeout_s(WAIT_S))
         await print_result(application, running, output)
 
 

@@ -88,7 +88,7 @@ def urls_of(objects: "Iterable[Object]") -> list[str]:
             scheme = "https" if spec.get("tls") else "http"
             domains += [f"{scheme}://{rule['host']}" for rule in spec["rules"]]
         elif obj["kind"] == "Service":
-            for address in _addresses_of(obj)[:1]:
+            for address in addresses_of(obj)[:1]:
                 host = f"[{address}]" if ":" in address else address
                 ports += [f"{_scheme_of(port)}://{host}:{port['port']}" for port in spec["ports"]]
     return [*domains, *ports]
@@ -99,8 +99,9 @@ def _scheme_of(port: "Object") -> str:
     return "http" if is_http else str(port["protocol"].lower())
 
 
-def _addresses_of(service: "Object") -> list[str]:
-    entries = service.get("status", {}).get("loadBalancer", {}).get("ingress") or ()
+def addresses_of(obj: "Object") -> list[str]:
+    """Return the addresses at which a Service or an Ingress is served."""
+    entries = obj.get("status", {}).get("loadBalancer", {}).get("ingress") or ()
     return [entry.get("ip") or entry["hostname"] for entry in entries]
 
 
@@ -111,7 +112,7 @@ async def print_result(application: "Application", revision: "Revision", output:
         pending = [
             reference
             for reference, obj in stored.items()
-            if obj["spec"].get("type") == "LoadBalancer" and not _addresses_of(obj)
+            if obj["spec"].get("type") == "LoadBalancer" and not addresses_of(obj)
         ]
         if not pending:
             break
@@ -120,12 +121,6 @@ async def print_result(application: "Application", revision: "Revision", output:
     for reference in pending:
         why = f"`decube why {reference} -n {namespace}`"
         print_progress(f"warning: {reference} has no address, as when its port is taken; see {why}")
-    annotations = (obj["metadata"].get("annotations") or {} for obj in stored.values())
-    if any(annotation.get("decube.io/certificate") == "acme" for annotation in annotations):
-        print_progress(
-            "a certificate needs a DNS record for the nodes, and once for the cluster `decube "
-            "https enable --agree-tos`; `decube https status` shows its state"
-        )
     if output in ("json", "yaml"):
         result = {"name": name, "namespace": namespace, "revision": revision.number, "urls": urls}
         print_object(result, output)

@@ -18,20 +18,25 @@ from decube.kit.errors import Invalid
 Yes = Annotated[bool, Parameter(name=["--yes", "-y"], negative=(), help="Do not ask.")]
 
 
+def is_interactive() -> bool:
+    """Return whether a user can be asked."""
+    # A process without standard input has None here, unlike its type.
+    stdin: TextIO | None = sys.stdin
+    return stdin is not None and stdin.isatty()
+
+
 def confirm(action: str, *, yes: bool) -> None:
     """Ask the user to confirm an action. Raises `Invalid` if they do not."""
     if yes:
         return
-    # A process without standard input has None here, unlike its type.
-    stdin: TextIO | None = sys.stdin
-    if stdin is None or not stdin.isatty():
+    if not is_interactive():
         raise Invalid(f"--yes is required to {action} without a terminal", field="yes")
     # Standard output can be a file.
     sys.stderr.write(f"This will {action}. Continue? [y/N] ")
     sys.stderr.flush()
     if hasattr(select, "poll"):  # on Windows, `select` takes only sockets
-        _wait_for_input(stdin)
-    if stdin.readline().strip().lower() not in ("y", "yes"):
+        _wait_for_input(sys.stdin)
+    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
         raise Invalid("not confirmed: nothing was changed", field="yes")
 
 
