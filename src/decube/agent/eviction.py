@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.agent.host_stats import Shortage, disk_usage, disk_usage_bytes, find_shortages
+from decube.agent.monitoring.last_logs import describe_failure
 from decube.agent.pods.termination import PodKillRequest
 from decube.agent.pods.worker import wait_until_pods_stop
 from decube.agent.runtime.cri_config import CONTAINER_NAME_LABEL, POD_UID_LABEL
@@ -137,9 +138,15 @@ async def _remove_containers_of_terminal_pods(
 ) -> None:
     """Free the writable layers and logs of finished pods, like `DeleteAllUnusedContainers`."""
     pods = {uid_of(pod): pod for pod in manager.list_terminal_pods()}
-    for instance in await node.runtime.list_containers():
-        pod = pods.get(instance.labels.get(POD_UID_LABEL, ""))
-        if pod is not None and instance.state == "exited":
+    with_containers = {
+        item.labels.get(POD_UID_LABEL) for item in await node.runtime.list_containers()
+    }
+    for uid, pod in pods.items():
+        if uid not in with_containers:
+            continue
+        instances = (await node.read_pod_runtime_state(uid)).containers
+        await node.last_logs.record(pod, instances, describe_failure(pod, instances))
+        for instance in (item for item in instances if item.state == "exited"):
             logs = pod_log_directory(pod, node.config.log_root) / instance.name
             shutil.rmtree(logs, ignore_errors=True)
             await node.runtime.remove_container(instance.id)

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.agent.bootstrap import previous_kubeconfig_path
 from decube.agent.cluster_networks import NETWORKS_FILE, read_saved_network_config
 from decube.agent.dns.journal import ZONE_FILE
+from decube.agent.monitoring.outbox import OUTBOX_DIRECTORY
 from decube.agent.network.cleanup import remove_pod_network_from_host
 from decube.agent.network.cni_choice import forget_cni_choice
 from decube.agent.network.cni_config import IPAM_DIRECTORY, CniPaths
@@ -82,7 +83,7 @@ async def reset_node(paths: NodeResetPaths) -> None:
             remove_pod_directory(directory)
         except OSError as error:
             errors.append(f"{error.filename}: {system_reason(error)}")
-    for name in (IPAM_DIRECTORY, RULES_DIRECTORY):
+    for name in (IPAM_DIRECTORY, RULES_DIRECTORY, OUTBOX_DIRECTORY):
         shutil.rmtree(paths.data / name, ignore_errors=True)
     previous_kubeconfig_path(paths.data / "kubeconfig").unlink(missing_ok=True)
     for name in (

@@ -25,7 +25,7 @@ from decube.kube.usage.kinds import NODE_REPORTS
 from decube.kube.usage.reports import ContainerUsage, NodeUsage, PodUsage
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Awaitable, Callable, Mapping
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.containers.client import ContainerRuntime
@@ -46,9 +46,13 @@ class ContainerUsageSample(NamedTuple):
 
 
 async def report_resource_usage_periodically(
-    api: KubernetesClient, runtime: ContainerRuntime, name: str, clock: Clock
+    api: KubernetesClient,
+    runtime: ContainerRuntime,
+    name: str,
+    clock: Clock,
+    observe: Callable[[NodeUsage], Awaitable[None]],
 ) -> None:
-    """Post CPU and memory usage to the API server every 10 seconds, until cancelled."""
+    """Pass CPU and memory usage to `observe` and the API server every 10 s, until cancelled."""
     previous: dict[str, ContainerUsageSample] = {}
     busy_ns, since_s = read_host_cpu_times().busy_ns, clock.monotonic_s()
     while True:
@@ -65,11 +69,11 @@ async def report_resource_usage_periodically(
         try:
             samples = await sample_container_usage(runtime, clock)
             node = replace(node, pods=_pod_usage_between_samples(samples, previous))
+            previous = samples
+            await observe(node)
             await api.call("POST", NODE_REPORTS.path(), {"nodes": [node]})
         except DecubeError as error:
             _log.debug("cannot report resource usage", error=error.message)
-        else:
-            previous = samples
 
 
 async def sample_container_usage(

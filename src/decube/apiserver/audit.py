@@ -126,7 +126,7 @@ def _request_info_for_audit(request: ApiRequest) -> RequestInfo:
         kind.group,
         kind.version,
         kind.resource,
-        "",
+        target.subresource,
         target.authorization_namespace,
         target.name,
     )

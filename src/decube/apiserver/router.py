@@ -68,12 +68,14 @@ from decube.kit.version import product_version
 from decube.kube.errors import StatusError, bad_request
 from decube.kube.kinds import API_SERVICES, REVIEW_GROUPS
 from decube.kube.networks import NETWORKS_PATH, RESERVED_ADDRESSES_PATH, VIRTUAL_ADDRESSES_PATH
+from decube.kube.usage.history import MONITORING_PATH
 from decube.kube.usage.kinds import USAGE_GROUPS
 from decube.kube.version import GIT_VERSION
 from decube.registry.storage.node_leases import LeaseRenewalFastPath, NodeLeaseStore
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
+    from pathlib import Path
 
     from decube.access.control import AlwaysOnGuard
     from decube.apiserver.aggregation.aggregator import Aggregator
@@ -84,6 +86,7 @@ if TYPE_CHECKING:
     from decube.apiserver.health import ApiServerReadinessTracker
     from decube.apiserver.http.request import ApiRequest
     from decube.apiserver.identity.signers import NodeCertificateSigner
+    from decube.apiserver.monitoring.handler import MonitoringHandler
     from decube.apiserver.policy_addresses.publisher import NetworkPolicyPeerIpPublisher
     from decube.apiserver.streaming.agent_connections import AgentConnectionBroker
     from decube.images.server.service import ImageService
@@ -155,6 +158,7 @@ class Router:
         self._jobs: JobResourceHandler | None = None
         self._images: Callable[[], ImageService] | None = None
         self._listers = listers
+        self.monitoring_directory: Path | None = None
         self._virtual_addresses: VirtualAddressHandler | None = None
         self._clock = clock
         self._definitions = watch_caches.definitions
@@ -316,6 +320,16 @@ class Router:
         return ReservedAddressHandler(self._registry.reserved, self.access)
 
     @cached_property
+    def _monitoring(self) -> MonitoringHandler:
+        from decube.apiserver.monitoring import handler  # noqa: PLC0415 - only with nodes
+
+        if (directory := self.monitoring_directory) is None:
+            raise path_not_found_error()
+        return handler.MonitoringHandler(
+            directory, self.access, self._listers, self._catalogue, self._clock
+        )
+
+    @cached_property
     def _aggregated_api_handler(self) -> AggregatedApiHandler:
         from decube.apiserver.handlers import aggregated  # noqa: PLC0415 - rarely needed
 
@@ -332,9 +346,11 @@ class Router:
             )
         if request.path.rstrip("/") == "/version":
             return await self._serve_version(request)
-        if request.path.startswith((HISTORY_PATH, WHY_PATH)):
+        if request.path.startswith((HISTORY_PATH, WHY_PATH, MONITORING_PATH)):
             user = await self.access.authenticate_request(request)
             await self._flow_control.admit(request, user)
+            if request.path.startswith(MONITORING_PATH):
+                return await self._monitoring.handle(user, request)
             handler = self.diagnosis if request.path.startswith(WHY_PATH) else self.history
             return await handler.handle(user, request)
         if request.path.startswith(IMAGES_PATH) and self._images is not None:

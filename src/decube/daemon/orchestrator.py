@@ -121,7 +121,7 @@ class Orchestrator:
                 node_grace_s=settings.node_timeout.seconds,
                 pod_tunnel=settings.pod_tunnel,
                 networks=networks,
-                options=_control_plane_options(node.settings, self._helm_directory),
+                options=_control_plane_options(node.settings, data_directory, self._helm_directory),
                 is_store_remote=lambda: not is_embedded or access.is_standby(),
             )
         except Invalid as error:
@@ -269,13 +269,16 @@ class Orchestrator:
         self._peer_files.close()
 
 
-def _control_plane_options(settings: Settings, helm_directory: Path) -> ControlPlaneOptions:
+def _control_plane_options(
+    settings: Settings, data_directory: Path, helm_directory: Path
+) -> ControlPlaneOptions:
     return ControlPlaneOptions(
         terminal_pods_max=settings.orchestrator.terminal_pods_max,
         reserved=reserved_addresses_of_server(settings).fields,
         virtual_addresses=VirtualAddressConfig(
             settings.orchestrator.virtual_address, settings.orchestrator.load_balancer_pool
         ),
+        monitoring_directory=data_directory / "monitoring",
         charts=ChartOptions(
             directory=helm_directory,
             allowed_networks=settings.orchestrator.chart_allowed_networks,

@@ -50,6 +50,8 @@ class ControlPlaneOptions:
     virtual_addresses: VirtualAddressConfig = field(default_factory=VirtualAddressConfig)
     charts: ChartOptions | None = None
     """None installs no HelmCharts."""
+    monitoring_directory: Path | None = None
+    """For the history of usage and the logs of deleted pods. None keeps neither."""
 
     def is_controller_enabled(self, name: str) -> bool:
         """Return whether `--controllers` enables the named controller, or the scheduler."""

@@ -182,6 +182,7 @@ class KubernetesControlPlanePart(Part):
             registrar=registrar,
             is_store_remote=self._is_store_remote,
         )
+        router.monitoring_directory = self._options.monitoring_directory
         if self._options.virtual_addresses:
             claims = router.serve_virtual_addresses(store, self._options.virtual_addresses)
             self._optional_tasks.append(Task("kubernetes-virtual-addresses", claims.watch_claims))

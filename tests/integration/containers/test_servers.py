@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.cli import InnerCli
 from tests.support.node import EtcdProcess
 from tests.support.nodes.agent import Agent, Cluster
 from tests.support.waiting import wait_until
@@ -76,4 +78,35 @@ def test_pods_start_and_respond_while_a_server_is_down(
     agent.stop()
     agent.start()
     second.kubectl("delete", "pods", "--all", "--timeout=30s")
+    agent.stop()
+
+
+@pytest.mark.slow  # A sample takes a minute.
+@pytest.mark.timeout(400)
+def test_a_server_that_was_down_catches_up_with_usage_and_last_logs(
+    servers: list[Cluster], containerd: Containerd
+) -> None:
+    first, second = servers
+    agent = Agent(first, containerd, "one", "127.0.0.1")
+    agent.start()
+    file = agent.directory / "data" / "servers"
+    wait_until(lambda: file.exists() and len(file.read_text().split()) == 4, "it knows both")
+
+    def read(server: Cluster) -> tuple[str, list[float]]:
+        cli = InnerCli({"KUBECONFIG": str(server.kubeconfig), "HOME": str(server.directory)})
+        history = cli("top", "history", "node/one", "--last", "1h", "-o", "json").stdout
+        memory = json.loads(history)["series"]["memory"] if history else []
+        return cli("logs", "crash", "--deleted").stdout, [*filter(None, memory)][:1]
+
+    second.kill()
+    first.run_pod("crash", "sh", "-c", "echo last words; exit 1", restartPolicy="Never")
+    first.wait_for_phase("crash", "Failed")
+    first.delete_pods("crash")
+    wait_until(lambda: all(read(first)), "the first server has both", 150)
+    expected = read(first)
+    first.kill()
+    agent.kill()
+    second.ensure_started()
+    agent.start()
+    wait_until(lambda: read(second) == expected, "the second server has the same", 60)
     agent.stop()

@@ -19,4 +19,6 @@ async def test_reports_continue_after_not_found() -> None:
     api.call.side_effect = [NotFound("an older server"), asyncio.CancelledError]
     clock = Mock(sleep=AsyncMock(), monotonic_s=count().__next__)
     with pytest.raises(asyncio.CancelledError):
-        await report_resource_usage_periodically(api, runtime, "one", clock)
+        await report_resource_usage_periodically(
+            api, runtime, "one", clock, asyncio.Queue[object]().put
+        )

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.agent.events import NodeEventRecorder
 from decube.agent.metrics import KubeletMetrics
+from decube.agent.monitoring.last_logs import LastLogRecorder
 from decube.agent.node_state.pod_status import force_delete_terminated_pod, patch_pod_status
 from decube.agent.runtime.cri_config import (
     MESSAGE_POLICY_ANNOTATION,
@@ -109,6 +110,7 @@ class PodWorkerDependencies:
         )
         self.isolation = PodCgroupAndUsernsManager(runtime, directory / "pods")
         self.prober = Prober(runtime, self.events, self._wake_pod_worker, clock)
+        self.last_logs = LastLogRecorder(name, directory, config.log_root, clock)
         self.hooks = LifecycleHookRunner(runtime, self.events)
         self.waiting_reasons: dict[str, dict[str, WaitingReason]] = {}
         """Why containers are waiting, by pod uid and container name."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final, Protocol
 
+from decube.agent.monitoring.last_logs import describe_failure
 from decube.agent.pods.status_manager import PodStateProvider
 from decube.agent.pods.termination import pod_with_sandbox_ips_if_known, stop_pod
 from decube.agent.runtime.plan import has_pod_succeeded
@@ -64,6 +65,7 @@ class TerminatingPodSyncer:
         self._stop_started_s: float | None = None
         self._has_succeeded_before_stop = False
         """If so, a kill does not fail the pod, whose Job would otherwise run it again."""
+        self._failure_before_stop = ""
 
     def reset(self) -> None:
         """Forget a termination that a backup restore or a cancelled node shutdown has undone."""
@@ -106,6 +108,7 @@ class TerminatingPodSyncer:
         if self._stop_started_s is None:
             self._stop_started_s = asyncio.get_running_loop().time()
             self._has_succeeded_before_stop = has_pod_succeeded(worker.pod, state)
+            self._failure_before_stop = describe_failure(worker.pod, state.containers)
         deadline_s = self._stop_started_s + worker.grace_period_s()
         pod = pod_with_sandbox_ips_if_known(self._node, worker.pod, self._status.pod_ips)
         reporter = asyncio.create_task(self._report_status_while_stopping(state), name="pod-status")
@@ -148,6 +151,12 @@ class TerminatingPodSyncer:
         self._status.set_final_runtime_state(state)
 
     async def _remove_containers_and_logs(self, state: PodRuntimeState) -> None:
+        request, instances = (
+            self._worker.kill_request,
+            (self._status.final_state or state).containers,
+        )
+        failure = f"{request.reason}: {request.message}" if request else self._failure_before_stop
+        await self._node.last_logs.record(self._worker.pod, instances, failure)
         for sandbox in state.sandboxes:
             await self._node.runtime.remove_sandbox(sandbox.id)
         self._node.remove_pod_logs_and_cached_state(self._worker.pod)

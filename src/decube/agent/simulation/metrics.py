@@ -14,11 +14,13 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from decube.agent.node_state.usage_samples import MinuteAccumulator
 from decube.kit.errors import DecubeError, NotFound
 from decube.kube.metadata import annotations_of, name_of, namespace_of
 from decube.kube.pods import phase_of
 from decube.kube.quantities import parse_quantity
 from decube.kube.resource_lists import CPU, MEMORY
+from decube.kube.usage.history import MINUTE_S, USAGE_PATH, ResourceUsage, SampleList
 from decube.kube.usage.kinds import NODE_REPORTS
 from decube.kube.usage.reports import ContainerUsage, NodeUsage, PodUsage
 
@@ -45,8 +47,13 @@ async def report_usage_periodically(
     api: KubernetesClient, clock: Clock, nodes: Sequence[str], pods: Callable[[], Iterable[Pod]]
 ) -> None:
     """Post simulated nodes' CPU and memory usage periodically, if the API server is DeCube's."""
+    sampled_minute = 0.0
     while True:
         reports = node_usage_reports(nodes, pods())
+        if len(nodes) <= _NODES_PER_REQUEST and clock.unix_s() // MINUTE_S != sampled_minute:
+            sampled_minute = clock.unix_s() // MINUTE_S
+            with suppress(DecubeError):  # An older server keeps no history.
+                await api.call("POST", USAGE_PATH, _samples(reports, list(pods()), clock.unix_s()))
         for start in range(0, len(reports), _NODES_PER_REQUEST):
             batch = reports[start : start + _NODES_PER_REQUEST]
             try:
@@ -56,6 +63,19 @@ async def report_usage_periodically(
             except DecubeError as error:
                 _log.warning("failed to report node usage", error=str(error))
             await clock.sleep(_INTERVAL_S * len(batch) / len(nodes))
+
+
+def _samples(reports: Iterable[NodeUsage], pods: Sequence[Pod], now_s: float) -> SampleList:
+    """Return the current usage as that of the last minute. Larger simulations have no history."""
+    by_node: dict[str, list[Pod]] = defaultdict(list)
+    for pod in pods:
+        by_node[pod["spec"]["nodeName"]].append(pod)
+    samples = []
+    for report in reports:
+        minute = MinuteAccumulator(report.name, now_s - MINUTE_S)
+        minute.add(report, by_node[report.name])
+        samples.append(minute.sample(ResourceUsage(), {}))
+    return SampleList(tuple(samples))
 
 
 def node_usage_reports(nodes: Sequence[str], pods: Iterable[Pod]) -> list[NodeUsage]:

@@ -20,6 +20,7 @@ from decube.agent.node_shutdown import NodeShutdownManager
 from decube.agent.node_state.problems import AGENT_DEGRADED, NodeProblemType
 from decube.agent.resource_metrics import report_resource_usage_periodically
 from decube.agent.streams.server import PodStreamingServer
+from decube.agent.usage_history import UsageHistoryRecorder
 from decube.kit.process.installed_package import installed_package
 from decube.kit.process.memory import (
     release_free_memory,
@@ -102,6 +103,7 @@ def _image_tasks(agent: AgentComponents) -> dict[str, Loop]:
 
 
 def _monitoring_tasks(agent: AgentComponents) -> dict[str, Loop]:
+    history = UsageHistoryRecorder(agent.node, agent.pods.list_admitted_pods, agent.options.data)
     return {
         "usage": partial(
             report_resource_usage_periodically,
@@ -109,7 +111,11 @@ def _monitoring_tasks(agent: AgentComponents) -> dict[str, Loop]:
             agent.node.runtime,
             agent.options.name,
             agent.clock,
+            history.observe,
         ),
+        "usage-history": partial(history.outbox.run, agent.servers),
+        "disk-usage": history.measure_disks_periodically,
+        "last-logs": partial(agent.node.last_logs.outbox.run, agent.servers),
     }
 
 

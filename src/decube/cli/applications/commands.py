@@ -112,6 +112,7 @@ def print_logs(
 
         decube apps logs shop
         decube apps logs shop web -f
+        decube apps logs shop --deleted
     """
     from decube.applications.names import SERVICE_LABEL, selector_of, service_name
 

@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
 from cyclopts import App, Parameter
 
+from decube.cli.options import Output
+from decube.cli.orchestrator.monitoring import deleted_logs
 from decube.cli.orchestrator.options import Cluster, Selector, Session
 from decube.cli.orchestrator.pod_selection import (
     ContainerName,
@@ -21,12 +23,13 @@ from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.terminal.errors import report, report_error
 from decube.cli.terminal.log_printer import LogPrinter
 from decube.kit.durations import parse_duration
-from decube.kit.errors import DecubeError, Invalid
+from decube.kit.errors import DecubeError, Invalid, NotFound
 from decube.kit.tasks import run_all
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
+    from decube.client.kubernetes.resource import Object
     from decube.kube.api import Pod
 
 app = App(name="logs", version_flags=[])
@@ -44,6 +47,9 @@ class LogOptions:
     ] = False
     previous: Annotated[
         bool, Parameter(name=["--previous", "-p"], help="The log before the last restart.")
+    ] = False
+    deleted: Annotated[
+        bool, Parameter(help="The last lines of a pod that was deleted within the last day.")
     ] = False
     tail: Annotated[
         int | None,
@@ -63,6 +69,8 @@ class LogOptions:
 
     def query(self, *, has_selector: bool) -> dict[str, str]:
         """Return the options as `PodLogOptions`. Raises `Invalid`."""
+        if self.deleted and self.follow:
+            raise Invalid("a deleted pod has no new lines: omit --follow", field="follow")
         flags = {"follow": self.follow, "previous": self.previous, "timestamps": self.timestamps}
         query = {name: "true" for name, is_set in flags.items() if is_set}
         default_tail = _SELECTOR_TAIL_LINES if has_selector else -1
@@ -94,10 +102,14 @@ def logs(
     container: ContainerName = "",
     options: LogOptions = LogOptions(),
     cluster: Cluster = Cluster(),
+    output: Annotated[Output, Parameter(help="The format of the list of --deleted.")] = "table",
 ) -> int:
     """Print the output of a pod's container, like `kubectl logs`.
 
     For the output of a job's run, use `decube jobs logs`.
+
+    With --deleted it prints the last lines of the latest deleted pod that
+    failed. Without a name, it lists the deleted pods of the namespace.
 
     For example:
 
@@ -105,15 +117,31 @@ def logs(
         decube logs deploy/web -f --tail 20
         decube logs web-1 -c sidecar --previous
         decube logs -l app=web --all-containers --prefix --since 10m
+        decube logs deploy/web --deleted
+        decube logs --deleted
     """
-    if bool(pod) == bool(selector):
+    is_list = options.deleted and not pod and not selector
+    if output != "table" and not is_list:
+        raise Invalid("--output is only for the list of `decube logs --deleted`", field="output")
+    if bool(pod) == bool(selector) and not is_list:
         raise Invalid("give either a pod, TYPE/NAME like deploy/web, or --selector")
     if container and options.all_containers:
         raise Invalid("give either --container or --all-containers", field="container")
     query = options.query(has_selector=bool(selector))
 
     async def work(session: Session) -> int:
-        pods = await _find_pods(session, pod, selector, all_pods=options.all_pods)
+        if is_list:
+            deleted = await deleted_logs.find_deleted_pods(session, "", "")
+            deleted_logs.print_deleted_pods(deleted, output)
+            return 0
+        pods, deleted = await _find_live_or_deleted_pods(session, pod, selector, options)
+        if deleted:
+            has_prefix = options.prefix or options.all_pods
+            choice = deleted_logs.DeletedLogOptions(
+                query, container, options.all_containers, has_prefix
+            )
+            await deleted_logs.print_deleted_logs(session, deleted, choice)
+            return 0
         found = [
             _Log(selected["metadata"]["name"], name)
             for selected in pods
@@ -122,6 +150,39 @@ def logs(
         return await _print_logs(session, found, query, options)
 
     return cluster.run(work)
+
+
+async def _find_live_or_deleted_pods(
+    session: Session, reference: str, selector: str, options: LogOptions
+) -> "tuple[list[Pod], list[Object]]":
+    """Return live pods, or deleted ones: on request, or if only a failed pod's last log is left."""
+    if options.deleted:
+        if not (deleted := await deleted_logs.find_deleted_pods(session, reference, selector)):
+            raise NotFound(
+                f"no log of a deleted pod is kept for {reference or selector}",
+                hint=f"`decube logs --deleted -n {session.namespace}` lists those of the last day",
+            )
+        return [], deleted if options.all_pods else deleted_logs.latest_of_each_workload(deleted)
+    try:
+        pods = await _find_pods(session, reference, selector, all_pods=options.all_pods)
+    except NotFound:
+        # Who follows a log waits for a live pod.
+        if options.follow or not (
+            failed := await deleted_logs.find_failed_pods(session, reference)
+        ):
+            raise
+        return [], failed[:1]
+    if len(pods) == 1 and pods[0].get("status", {}).get("phase") == "Failed":
+        metadata = pods[0]["metadata"]  # A node removes the logs of a pod that it evicts.
+        failed = await deleted_logs.find_failed_pods(session, metadata["name"])
+        if own := [pod for pod in failed if pod["uid"] == metadata["uid"]]:
+            return [], own[:1]
+    is_workload = bool(selector) or "/" in reference
+    if is_workload and (
+        failed := await deleted_logs.find_failed_pods(session, reference, selector)
+    ):
+        report(f"{deleted_logs.describe_deleted_pod(failed[0])}; --deleted shows its last lines")
+    return pods, []
 
 
 async def _find_pods(

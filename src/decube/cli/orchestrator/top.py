@@ -2,11 +2,19 @@
 
 from collections.abc import Iterable, Mapping
 from typing import Annotated, Any, Final, Literal, NamedTuple
+from urllib.parse import urlencode
 
 from cyclopts import App, Parameter
 
 from decube.cli.options import Output, Server
-from decube.cli.orchestrator.options import AllNamespaces, Cluster, Selector, Session
+from decube.cli.orchestrator.options import (
+    AllNamespaces,
+    Cluster,
+    Selector,
+    Session,
+    Targets,
+    parse_one_target,
+)
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_list, print_object
 from decube.cli.terminal.table import print_table
@@ -16,6 +24,7 @@ app = App(name="top", version_flags=[])
 SortBy = Literal["name", "cpu", "memory"]
 Sorting = Annotated[SortBy, Parameter(help="The order; the highest usage is first.")]
 Metrics = Mapping[str, Any]
+_USAGE_PATH: Final = "/decube/v1/monitoring/usage"
 _MILLI: Final = 10**6
 _MEBIBYTE: Final = 1024**2 * 10**9
 
@@ -32,6 +41,7 @@ def top(*, server: Server = Server(), output: Output = "table") -> None:
         decube top -o json
         decube top nodes
         decube top pods -A
+        decube top history deploy/web
     """
     from decube.cli.orchestrator.dashboard import read_overview, watch_overview
 
@@ -95,6 +105,51 @@ def pods(
             print_table(
                 header, [(row.namespace,) * all_namespaces + pod_row(row) for row in usages]
             )
+
+    cluster.run(work)
+
+
+@app.command(name="history")
+def history(
+    *resources: Targets,
+    last: Annotated[str, Parameter(help="How far back, from 1m to 8d.")] = "24h",
+    cluster: Cluster = Cluster(),
+    output: Output = "table",
+) -> None:
+    """Show the CPU, memory and disk usage of a node or workload over time.
+
+    The bars of a row start at zero, and end at its highest value. A space
+    is a time without samples. The web page has graphs of the same data.
+
+    For example:
+
+        decube top history deploy/web
+        decube top history node/worker-1 --last 7d
+        decube top history cronjob/report -o json
+    """
+    from decube.cli.orchestrator.monitoring.usage_history import HEADER, history_rows
+
+    async def work(session: Session) -> None:
+        kind, name = parse_one_target(await session.kinds(), resources)
+        path = kind.resource.path(session.namespace_of(kind), name)
+        try:
+            found = await session.api.call(
+                "GET", f"{_USAGE_PATH}{path}?{urlencode({'range': last})}"
+            )
+        except NotFound as error:
+            if "resource" in error.details:
+                raise
+            hint = "upgrade it to a current DeCube"
+            raise Unimplemented("this server keeps no history of usage", hint=hint) from error
+        if output in ("json", "yaml"):
+            print_object(found, output)
+        elif output == "name":
+            print_line(found["subject"].lower())
+        elif rows := history_rows(found["series"]):
+            report(found["note"] or f"{found['subject']} in the last {last}")
+            print_table(HEADER, rows)
+        else:
+            report(found["note"] or f"{found['subject']} has no samples in the last {last}")
 
     cluster.run(work)
 

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Final
 from cyclopts import App
 
 from decube.cli.options import Output
+from decube.cli.orchestrator.monitoring.deleted_logs import describe_deleted_pod, find_failed_pods
 from decube.cli.orchestrator.options import Cluster, Session, Targets, parse_one_target
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import escape_controls
@@ -18,6 +19,15 @@ app = App(name="why", version_flags=[])
 WHY_PATH: Final = "/decube/v1/why"
 _EXIT_UNHEALTHY: Final = 7
 _EXIT_DENIED: Final = 11
+_KINDS_WITH_LOGS: Final = (
+    "CronJob",
+    "DaemonSet",
+    "Deployment",
+    "Job",
+    "Pod",
+    "ReplicaSet",
+    "StatefulSet",
+)
 
 
 @app.default
@@ -46,11 +56,19 @@ def why(*resources: Targets, cluster: Cluster = Cluster(), output: Output = "tab
         else:
             for line in diagnosis_lines(f"{kind.name} {name}", diagnosis):
                 print_line(escape_controls(line))
+            if kind.name in _KINDS_WITH_LOGS:
+                await _print_last_failed_pod(session, kind.reference(name))
         if diagnosis["causes"]:
             return _EXIT_UNHEALTHY
         return _EXIT_DENIED if diagnosis["stopped"] else 0
 
     return cluster.run(work)
+
+
+async def _print_last_failed_pod(session: Session, reference: str) -> None:
+    for pod in (await find_failed_pods(session, reference))[:1]:
+        command = f"decube logs {reference} --deleted -n {session.namespace}"
+        print_line(f"Earlier: {describe_deleted_pod(pod)}; `{command}` shows its last lines")
 
 
 def diagnosis_lines(title: str, diagnosis: "Object") -> "Iterator[str]":

@@ -1,1 +1,1 @@
-"""The CPU and memory usage of nodes and pods, as their agents report it. Kept only in memory."""
+"""The usage of nodes and pods, and the last logs of deleted pods, as agents report them."""

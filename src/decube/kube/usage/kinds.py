@@ -33,8 +33,6 @@ NODE_REPORTS: Final[ResourceKind] = ResourceKind(
     is_namespaced=False,
     verbs=("create",),
 )
-USAGE_KINDS: Final = (
-    _new_metrics_api_kind("nodes", "NodeMetrics", is_namespaced=False),
-    _new_metrics_api_kind("pods", "PodMetrics", is_namespaced=True),
-    NODE_REPORTS,
-)
+NODE_METRICS: Final = _new_metrics_api_kind("nodes", "NodeMetrics", is_namespaced=False)
+POD_METRICS: Final = _new_metrics_api_kind("pods", "PodMetrics", is_namespaced=True)
+USAGE_KINDS: Final = (NODE_METRICS, POD_METRICS, NODE_REPORTS)

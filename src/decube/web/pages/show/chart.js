@@ -8,11 +8,11 @@ const SPAN_S_MIN = 60;
 const SPAN_S_MAX = 300;
 
 /** @param {string} name */
-function colour(name) {
+export function colour(name) {
   return getComputedStyle(document.documentElement).getPropertyValue(name).trim();
 }
 
-function addStyle() {
+export function addStyle() {
   if (document.getElementById("chart-style")) return;
   const link = document.createElement("link");
   link.id = "chart-style";

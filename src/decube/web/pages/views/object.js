@@ -1,4 +1,4 @@
-// One object: its actions, why it is unhealthy, and tabs with its state, its YAML, its history and its logs.
+// One object: its actions, why it is unhealthy, and tabs with its state, its YAML, its history, its logs and its usage.
 import { html, useMemo, useState } from "../core/html.js";
 import { kinds } from "../core/kinds.js";
 import { WatchedObject } from "../core/kubernetes.js";
@@ -6,12 +6,14 @@ import { setQuery, toKind } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { Heading, Waiting } from "../show/basics.js";
 import { Actions } from "./actions.js";
+import { DeletedPods } from "./deleted_pods.js";
 import { Editor } from "./editor.js";
 import { History } from "./history.js";
 import { plural } from "./objects.js";
 import { PodLog } from "./pod_log.js";
 import { Summary } from "./summary.js";
 import { Terminal } from "./terminal.js";
+import { Usage } from "./usage.js";
 import { Why } from "./why.js";
 import { hasPods, WorkloadLog } from "./workload_log.js";
 
@@ -25,7 +27,7 @@ export function ObjectPage({ path: [group, resource, place, name], query }) {
       <div class="note">There is no such object.</div><//>`;
   }
   return html`<${Known} key=${[group, resource, place, name].join("/")} kind=${kind}
-    namespace=${place === "-" ? "" : place} name=${name} tab=${query.get("tab") ?? ""} />`;
+    namespace=${place === "-" ? "" : place} name=${name} tab=${query.get("tab") ?? ""} query=${query} />`;
 }
 
 /** @typedef {import("../core/kubernetes.js").Kind} Kind */
@@ -43,11 +45,17 @@ function tabsOf(kind) {
     tabs.set("log", ["Log", ({ object }) => html`<${PodLog} pod=${object} />`]);
     tabs.set("terminal", ["Terminal", ({ object }) => html`<${Terminal} pod=${object} />`]);
   }
+  const core = kind.group ? "" : kind.resource;
+  const runsPods = hasPods(kind) || core === "pods";
+  if (runsPods || core === "namespaces") {
+    tabs.set("deleted", [core === "pods" ? "Last log" : "Deleted pods", DeletedPods]);
+  }
+  if (runsPods || core === "nodes") tabs.set("usage", ["Usage", Usage]);
   return tabs;
 }
 
-/** @param {{kind: Kind, namespace: string, name: string, tab: string}} props */
-function Known({ kind, namespace, name, tab: requested }) {
+/** @param {{kind: Kind, namespace: string, name: string, tab: string, query: URLSearchParams}} props */
+function Known({ kind, namespace, name, tab: requested, query }) {
   // The values of a Secret are read, and the audit log says so, only when a user asks for them.
   const [isWhole, setIsWhole] = useState(kind.group !== "" || kind.resource !== "secrets");
   const source = useSource(
@@ -58,12 +66,12 @@ function Known({ kind, namespace, name, tab: requested }) {
   const { object } = source;
   const content = () => {
     const [, View] = tabs.get(tab) ?? [];
-    if (tab === "history") {
+    if (tab === "history" || tab === "deleted") {
       return html`<${View} kind=${kind} object=${object ?? { metadata: { namespace, name } }} />`;
     }
     if (!object) return null;
     if (tab === "yaml" && !isWhole) return html`<${Hidden} onShow=${() => setIsWhole(true)} />`;
-    return html`<${View} kind=${kind} object=${object} />`;
+    return html`<${View} kind=${kind} object=${object} query=${query} />`;
   };
   const list = toKind(kind, { namespace });
   return html`

@@ -1,0 +1,69 @@
+"""Attributes what agents report about pods to namespaces and workloads."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from typing import TYPE_CHECKING, Final
+
+from decube.apiserver.monitoring.usage_history import Series, to_values
+from decube.kube.kinds import JOBS, NAMESPACES, PERSISTENT_VOLUME_CLAIMS
+from decube.kube.metadata import uid_of
+from decube.kube.quantities import parse_quantity
+from decube.kube.usage.history import creation_time_s, workload_of
+
+if TYPE_CHECKING:
+    from decube.apiserver.monitoring.rings import Values
+    from decube.kube.usage.history import NodeSample
+    from decube.registry.cache.listers import ObjectLister
+
+_JOB_OF_CRON_JOB: Final = re.compile(r"Job/(.+)-[0-9]{8}")
+"""The suffix is the scheduled time in minutes."""
+
+
+class WorkloadResolver:
+    """Looks up the objects that agents cannot read."""
+
+    def __init__(self, listers: ObjectLister) -> None:
+        self._listers = listers
+
+    async def find_namespace_uid(self, name: str, pod_created_s: float | None = None) -> str:
+        """Return a namespace's uid; "" if it is gone, or the pod was in an earlier one."""
+        namespace = await self._listers.get_from_cache_or_store(NAMESPACES, "", name)
+        if namespace is None:
+            return ""
+        is_earlier = pod_created_s is not None and pod_created_s < creation_time_s(namespace, 0)
+        return "" if is_earlier else uid_of(namespace)
+
+    async def resolve_cron_job(self, namespace: str, workload: str) -> str:
+        """Return the CronJob of a Job, by its name if the Job is gone; any other workload as is."""
+        if not workload.startswith("Job/"):
+            return workload
+        name = workload.removeprefix("Job/")
+        if job := await self._listers.get_from_cache_or_store(JOBS, namespace, name):
+            owner = workload_of(job, "Job")
+            return owner if owner.startswith("CronJob/") else workload
+        match = _JOB_OF_CRON_JOB.fullmatch(workload)
+        return f"CronJob/{match[1]}" if match else workload
+
+    async def sum_by_workload(self, sample: NodeSample) -> dict[Series, Values]:
+        """Return a node's part of each workload. A claim that its pods share counts once."""
+        rows: defaultdict[Series, list[Values]] = defaultdict(list)
+        counted: set[tuple[Series, str]] = set()
+        for pod in sample.pods:
+            if not (scope := await self.find_namespace_uid(pod.namespace, pod.created_s)):
+                continue
+            series = Series(scope, await self.resolve_cron_job(pod.namespace, pod.workload))
+            claims = [claim for claim in pod.volumes if (series, claim) not in counted]
+            counted.update((series, claim) for claim in claims)
+            used = sum(pod.volumes[claim] for claim in claims)
+            size = sum([await self._requested_bytes(pod.namespace, claim) for claim in claims])
+            rows[series].append(to_values(pod.usage, pods=1, volumes=used, volumes_request=size))
+        return {series: tuple(map(sum, zip(*pods, strict=True))) for series, pods in rows.items()}
+
+    async def _requested_bytes(self, namespace: str, name: str) -> int:
+        kind = PERSISTENT_VOLUME_CLAIMS
+        if (claim := await self._listers.get_from_cache_or_store(kind, namespace, name)) is None:
+            return 0
+        requests = claim["spec"].get("resources", {}).get("requests", {})
+        return parse_quantity(requests.get("storage", "0")).value

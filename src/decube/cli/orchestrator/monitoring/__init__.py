@@ -1,0 +1,1 @@
+"""What `logs`, `why` and `top` show of the past: deleted pods, and the history of usage."""

@@ -1,0 +1,59 @@
+"""What an agent keeps of logs, and how it delivers its reports."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+import pytest
+
+from decube.agent.monitoring.last_logs import read_last_lines
+from decube.agent.monitoring.outbox import Outbox
+from decube.kit.clock import ManualClock
+from decube.kit.errors import Invalid, Unavailable
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+
+class Note(msgspec.Struct, array_like=True):
+    text: str
+
+
+def test_the_last_lines_are_whole_and_continue_from_a_rotated_file(tmp_path: Path) -> None:
+    log = tmp_path / "0.log"
+    (tmp_path / "0.log.1").write_bytes(b"t0 stdout F %b\nt1 stdout P long \n" % (b"x" * 70_000))
+    log.write_bytes(b"t2 stdout F line\nt3 stderr F \nt4 stdout P no end\nt5 std")
+    assert read_last_lines(log, 1 << 16) == (("t1", "long line"), ("t3", ""), ("t4", "no end"))
+
+
+async def test_reports_outlive_an_outage_and_a_restart_but_expire(tmp_path: Path) -> None:
+    clock, received, delivered = ManualClock(), [], set[int]()
+    errors = [Invalid("malformed"), Unavailable("down")]
+
+    async def post(body: bytes) -> None:
+        if errors:
+            raise errors.pop()
+        received.append(body)
+
+    for text in ("expired", "kept", "rejected"):
+        await clock.advance(40)
+        outbox = Outbox(tmp_path, "/", 60, clock)
+        await outbox.add(Note(text))
+    with pytest.raises(Unavailable):
+        await outbox.deliver(post, delivered)
+    await outbox.deliver(post, delivered)
+    await outbox.deliver(post, delivered)
+    assert received == [b'["kept"]']
+
+
+async def test_a_report_that_cannot_be_saved_is_delivered(tmp_path: Path) -> None:
+    (tmp_path / "file").touch()
+    outbox, received = Outbox(tmp_path / "file" / "outbox", "/", 60, ManualClock()), []
+
+    async def post(body: bytes) -> None:
+        received.append(body)
+
+    await outbox.add(Note("evicted"))
+    await outbox.deliver(post, set())
+    assert received == [b'["evicted"]']
