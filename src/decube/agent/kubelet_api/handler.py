@@ -10,7 +10,7 @@ from decube.agent.kubelet_api.node_logs import node_log_response
 from decube.agent.kubelet_api.summary import SummaryProvider
 from decube.agent.kubelet_api.usage import UsageCollector
 from decube.agent.kubelet_api.usage_metrics import cadvisor_metrics_page, resource_metrics_page
-from decube.agent.kubelet_api.volume_stats import VolumeStatsCache
+from decube.agent.kubelet_api.volume_stats import VolumeStatsCache, read_filesystem_stats
 from decube.agent.runtime.cri_config import POD_UID_LABEL
 from decube.agent.runtime.state import IMAGE_ANNOTATION
 from decube.kit.errors import NotFound
@@ -82,7 +82,9 @@ class KubeletApiHandler:
         return _metrics_response(page)
 
     async def _serve_cadvisor_metrics(self, _: Request) -> Response:
-        return _metrics_response(cadvisor_metrics_page(await self._usage.measure_node_and_pods()))
+        usage = await self._usage.measure_node_and_pods()
+        disk = read_filesystem_stats(self._options.data)
+        return _metrics_response(cadvisor_metrics_page(usage, disk))
 
     async def _serve_resource_metrics(self, _: Request) -> Response:
         return _metrics_response(resource_metrics_page(await self._usage.measure_node_and_pods()))

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from decube.agent.kubelet_api.usage import MeasuredNodeStats
+    from decube.agent.kubelet_api.volume_stats import FilesystemStats
     from decube.containers.cgroup_stats import CgroupStats
     from decube.containers.types import Sandbox
 
@@ -71,8 +72,8 @@ class _CadvisorLabels(NamedTuple):
         return format_labels({**own, "namespace": namespace, "pod": pod})
 
 
-def cadvisor_metrics_page(usage: MeasuredNodeStats) -> MetricsPage:
-    """Return the metrics of cAdvisor that dashboards and alerts use."""
+def cadvisor_metrics_page(usage: MeasuredNodeStats, disk: FilesystemStats) -> MetricsPage:
+    """Return the metrics of cAdvisor that dashboards and alerts use. `disk` is the agent's."""
     page, time_ms = MetricsPage(), usage.time_ns // _NS_PER_MS
     root = _CadvisorLabels("/").format()
     cgroups: _Cgroups = [(root, usage.stats)]
@@ -100,6 +101,9 @@ def cadvisor_metrics_page(usage: MeasuredNodeStats) -> MetricsPage:
     page.add("container_processes", "Running processes", processes, time_ms)
     seen = ((labels, usage.time_ns // _NANO) for labels, _ in cgroups)
     page.add("container_last_seen", "The time of the measurement", seen, time_ms)
+    used_bytes = disk.capacity_bytes - disk.available_bytes
+    page.add("container_fs_usage_bytes", "Used or reserved disk", [(root, used_bytes)], time_ms)
+    page.add("container_fs_limit_bytes", "Size of the disk", [(root, disk.capacity_bytes)], time_ms)
     page.add("machine_cpu_cores", "Logical CPUs", [("", os.cpu_count() or 1)])
     page.add("machine_memory_bytes", "Total memory", [("", usage.stats.memory_limit_bytes or 0)])
     page.add("container_scrape_error", "0, because a failed scrape is an HTTP error", [("", 0)])
