@@ -159,6 +159,10 @@ def manager_of(*pods: Pod) -> Mock:
 async def check_once(directory: Path, runtime: Mock, manager: Mock, remove_images: Mock) -> Mock:
     node = Mock(runtime=runtime, config=Mock(log_root=directory))
     node.clock.sleep = AsyncMock(side_effect=[None, EOFError])
+    node.last_logs.record = AsyncMock()
+    node.read_pod_runtime_state = AsyncMock(
+        side_effect=lambda uid: Mock(containers=[instance(uid, "exited")])
+    )
     node.volumes.pod_volume_directory = lambda _, name: directory / name
     pressure = NodePressureTracker(directory, ManualClock())
     with pytest.raises(EOFError):
@@ -249,8 +253,9 @@ async def test_containers_of_finished_pods_go_before_running_pods(tmp_path: Path
     ]
     runtime.remove_container.side_effect = lambda _: full.configure_mock(f_bavail=50)
     with patch("os.statvfs", return_value=full):
-        await check_once(tmp_path, runtime, manager, AsyncMock())
+        node = await check_once(tmp_path, runtime, manager, AsyncMock())
     manager.kill_pod.assert_not_called()
+    node.last_logs.record.assert_awaited_once()
     runtime.remove_container.assert_awaited_once_with("job-0")
 
 

@@ -69,6 +69,7 @@ class Lab:
         node.runtime.create_container.side_effect = self.create
         node.runtime.stop_container.side_effect = self.exit
         node.patch_pod_status = AsyncMock()
+        node.last_logs.record = AsyncMock()
         self.accept_writes()
         self.worker = PodWorker(node, self.pod, AsyncMock(), lambda _: "", AsyncMock())
         self.task: asyncio.Task[None] | None = None
