@@ -125,7 +125,7 @@ def test_three_servers_are_moved_replaced_and_retired(lab: Lab, release: Release
     wait_until_healthy([second, third, fourth])
     assert "m1" not in second.run("decube get nodes -o name")
 
-    third.run("cp /var/lib/decube/agent/kubeconfig /media/old")
+    (lab.media / "old").write_text(third.run("cat /var/lib/decube/agent/kubeconfig"))
     third.cut_power()
     assert "cannot be removed" in second.attempt("decube nodes retire m4 --yes").stderr
     third.erase_disk()
