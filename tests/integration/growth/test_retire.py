@@ -14,6 +14,7 @@ from tests.support.waiting import wait_until
 
 from decube.agent.bootstrap import join_cluster, renew_node_client_certificate
 from decube.cli.orchestrator.volume_inventory import LocalVolume
+from decube.client.http_client import Request
 from decube.client.join import connect_with_token, parse_server_address, request_join
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import (
@@ -24,10 +25,10 @@ from decube.client.kubernetes.kubeconfig import (
 from decube.keyring.sources import SECRET_FILE
 from decube.kit.clock import SystemClock
 from decube.kit.crypto.signing_request import create_signing_request
-from decube.kit.errors import AlreadyExists, Denied, NotFound, Unauthenticated
+from decube.kit.errors import AlreadyExists, Conflict, Denied, Invalid, NotFound, Unauthenticated
 from decube.kube.kinds import SERVICES
 from decube.kube.local_volumes import OnDiskVolumeRecord
-from decube.model.joining import JoinRequest
+from decube.model.joining import JoinRequest, Role
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -170,8 +171,43 @@ def test_mistakes_change_nothing(server: Orchestrator, tmp_path: Path) -> None:
     call(server.kubeconfig, "DELETE", "/api/v1/nodes/d")
     assert "--unknown locks it out" in retire(server, "d", "--yes").stderr
     assert is_accepted(node)
-    assert retire(server, "d", "--yes", "--unknown").returncode == 0
+
+    async def retire_during_tunnel() -> None:
+        api = KubernetesClient(load_client_config(node))
+        tasks = Request("GET", "/decube/v1/agents/d/tasks")
+        try:
+            async with asyncio.timeout(30), api.stream(tasks, 60) as (response, chunks):
+                assert response.status == 200
+                await asyncio.to_thread(retire, server, "d", "--yes", "--unknown")
+                async for _ in chunks:
+                    pass
+        finally:
+            api.close()
+
+    asyncio.run(retire_during_tunnel())
     assert not is_accepted(node)
+
+
+def test_only_a_dead_machine_is_replaced_and_only_by_a_server(
+    server: Orchestrator, tmp_path: Path
+) -> None:
+    node, for_servers = join_node(server, "g", tmp_path / "g"), join_token(server, "server")
+
+    def replace(name: str, role: Role, token: str, *, dry_run: bool = False) -> None:
+        request = JoinRequest(role=role, name="new", host="127.0.0.2", replaces=name)
+        asyncio.run(request_join(server.kubernetes_address, token, request, dry_run=dry_run))
+
+    with pytest.raises(Invalid, match="only a server replaces"):
+        replace("g", "node", join_token(server))
+    with pytest.raises(Denied, match="the token is for nodes"):
+        replace("g", "server", join_token(server))
+    with pytest.raises(Invalid, match="no machine is called"):
+        replace("typo", "server", for_servers)
+    with pytest.raises(Conflict, match="is still alive"):
+        replace("first", "server", for_servers, dry_run=True)
+    with pytest.raises(Invalid, match="other servers cannot reach"):
+        replace("g", "server", for_servers)
+    assert is_accepted(node)
 
 
 def test_it_waits_for_runs_and_warns_about_volumes(server: Orchestrator, tmp_path: Path) -> None:

@@ -47,6 +47,11 @@ def test_the_agent_and_the_executor_get_the_new_address(
         assert planned.installation.rest_urls == (f"http://{server.rest_address}",)
         with pytest.raises(Unauthenticated):
             plan.plan_join(layout, "node", Identity(), Invitation(address, f"0{token}"), print)
+        without_token = plan.plan_following(layout, address).installation
+        assert (without_token.joined, without_token.rest_urls) == (
+            address,
+            ("https://127.0.0.1:21999",),
+        )
     (step,) = (step for step in planned.steps if step.title.startswith("point the agent"))
     assert not step.is_done()
     step.apply()
