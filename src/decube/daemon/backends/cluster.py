@@ -45,7 +45,8 @@ if TYPE_CHECKING:
 
 _log = structlog.get_logger("decube.daemon")
 _INTERVAL_S: Final = 1.0
-_FAIL_BACK_INTERVAL_S: Final = 5.0
+_FAIL_BACK_INTERVAL_S: Final = 1.0
+"""Calls to a member that has vanished hang until then, also those that move a virtual address."""
 _READ_TIMEOUT_S: Final = 2.0
 _READ: Final = RangeRequest(range=KeyRange(b"/decube/leader"))
 _SYSTEM_CLOCK: Final = SystemClock()
