@@ -222,6 +222,10 @@ kubernetes: | $(UV) $(OWN_PYTHON)
 	  micromamba install --yes --quiet --prefix tools/peers/kubernetes --channel conda-forge \
 	    kubernetes-helm=4.2.0 >/dev/null 2>&1 || \
 	  echo "kubernetes: micromamba cannot install Helm, so tests with it will be skipped"
+	@test -x tools/peers/kubernetes/bin/restic || \
+	  micromamba install --yes --quiet --prefix tools/peers/kubernetes --channel conda-forge \
+	    restic=0.18.1 >/dev/null 2>&1 || \
+	  echo "kubernetes: micromamba cannot install restic, so tests of backups will be skipped"
 	@test -x tools/peers/kubernetes/bin/k9s || \
 	  micromamba install --yes --quiet --prefix tools/peers/kubernetes --channel conda-forge \
 	    k9s=0.50.18 >/dev/null 2>&1 || \

@@ -221,6 +221,7 @@ TOOLS: Final[dict[str, Tool]] = {
     **_built(_SLOW, "h2spec", "metrics-server", "prometheus"),
     "promtool": Tool(_program(_PEERS / "bin" / "promtool", "promtool"), "make promtool"),
     **_made("kubernetes", _BY_CONDA, "kubectl", "helm", "k9s", "kubelet", "kube-apiserver"),
+    **_made("kubernetes", _BY_CONDA, "restic"),
     **_made("kubernetes", _BY_CONDA, "kube-controller-manager", "kube-scheduler"),
     **_built("install Go, then: make tools/peers/bin/pebble", "pebble", "pebble-challtestsrv"),
     **_made("programs", "make programs", "coredns", "psql", "traefik", "vault"),

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 _SMOKE_TEST: Final = HERE / "files/smoke_test.py"
 _VERSION_LINE: Final = f"decube {VERSION}\n"
 _OTHER_VERSION_OPTIONS: Final = {
-    **dict.fromkeys(("etcdctl", "etcdutl", "helm"), "version"),
+    **dict.fromkeys(("etcdctl", "etcdutl", "helm", "restic"), "version"),
     **dict.fromkeys(("ip", "bridge"), "-V"),
     "containerd-shim-runc-v2": "-v",
 }

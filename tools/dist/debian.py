@@ -88,16 +88,23 @@ def ensure_unpacked(architecture: Architecture, name: PackageSet = "debian") -> 
     """Return a directory into which all pinned packages are unpacked."""
 
     def build(root: Path) -> None:
-        packages = read_lock(architecture, name)
-        _download(architecture, root, "download", *(f"{p.name}={p.version}" for p in packages))
-        for package in packages:
-            (file,) = root.glob(f"{package.name}_*.deb")
-            if hashlib.sha256(file.read_bytes()).hexdigest() != package.sha256:
-                raise BuildError(f"{file.name} does not have the checksum of the lock file")
-            run("dpkg-deb", "--extract", file, root)
-            file.unlink()
+        unpack(architecture, read_lock(architecture, name), root)
 
     return ensure_layer(f"{name}-{architecture.name}", [_lock_file(architecture, name)], build)
+
+
+def unpack(
+    architecture: Architecture, packages: list[Package], root: Path, suite: str = _SUITE
+) -> None:
+    """Download packages, verify their checksums, and unpack them into a directory."""
+    names = (f"{package.name}={package.version}" for package in packages)
+    _download(architecture, root, "download", *names, suite=suite)
+    for package in packages:
+        (file,) = root.glob(f"{package.name}_*.deb")
+        if hashlib.sha256(file.read_bytes()).hexdigest() != package.sha256:
+            raise BuildError(f"{file.name} does not have the checksum of the lock file")
+        run("dpkg-deb", "--extract", file, root)
+        file.unlink()
 
 
 def record_packages(architecture: Architecture, name: PackageSet, layer: Path) -> None:
@@ -143,20 +150,22 @@ def _parse_package(paragraph: str) -> Package:
     return Package(name, version, fields["SHA256"], source, source_version.strip("()") or version)
 
 
-def _download(architecture: Architecture, directory: Path, *command: str) -> None:
+def _download(
+    architecture: Architecture, directory: Path, *command: str, suite: str = _SUITE
+) -> None:
     with locked("apt"):
-        options = _update_index(architecture)
+        options = _update_index(architecture, suite)
         try:
             run("apt-get", *options, *command, cwd=directory)
         except BuildError as error:
             raise BuildError(f"{error}\n{_OUTDATED}") from None
 
 
-def _update_index(architecture: Architecture) -> list[str]:
+def _update_index(architecture: Architecture, suite: str = _SUITE) -> list[str]:
     """Download the index of the suite, and return the options with which apt uses only that."""
-    state = CACHE / "apt" / architecture.name
+    state = CACHE / "apt" / f"{suite}-{architecture.name}"
     (state / "lists" / "partial").mkdir(parents=True, exist_ok=True)
-    entry = f"[signed-by={_KEYRING} check-valid-until=no] {_MIRROR} {_SUITE} main\n"
+    entry = f"[signed-by={_KEYRING} check-valid-until=no] {_MIRROR} {suite} main\n"
     (state / "sources.list").write_text(f"deb {entry}deb-src {entry}")
     settings = {
         "APT::Architecture": architecture.debian,

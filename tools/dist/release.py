@@ -26,6 +26,7 @@ from tools.dist.layers import (
     run,
 )
 from tools.dist.network_tools import ensure_network_tools
+from tools.dist.restic import ensure_restic
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -83,6 +84,7 @@ def assemble_release(
         interpreter.ensure_interpreter(architecture),
         ensure_dependencies(architecture),
         ensure_network_tools(architecture),
+        ensure_restic(architecture),
         *(ensure_programs(project, architecture) for project in PROJECTS),
     ]
     output.mkdir(parents=True, exist_ok=True)

@@ -89,6 +89,8 @@ if TYPE_CHECKING:
     from decube.apiserver.monitoring.handler import MonitoringHandler
     from decube.apiserver.policy_addresses.publisher import NetworkPolicyPeerIpPublisher
     from decube.apiserver.streaming.agent_connections import AgentConnectionBroker
+    from decube.backups.server.service import BackupService
+    from decube.backups.server.sessions import Session
     from decube.images.server.service import ImageService
     from decube.kit.clock import Clock
     from decube.kube.usage.reports import ResourceUsageCache
@@ -116,6 +118,8 @@ VERSION: Final = {
 _CREATED: Final = 201
 _OWN_PATHS: Final = (*PROBE_PATHS, JOIN_PATH)
 """The prefixes of probes and DeCube's own paths, which decide themselves whom they serve."""
+_BACKUP_PATHS: Final = ("/decube/v1/backups/", "/decube/v1/backup-repository/")
+"""Those of `backups.types`, which a server without backups does not import."""
 _OPENID_PATH: Final = "/.well-known/openid-configuration"
 _INDEXED_PATHS: Final = (
     *PROBE_PATHS, *METRICS_PATHS, KEYS_PATH, _OPENID_PATH, "/openapi/v2", "/openapi/v3", "/version"
@@ -157,6 +161,8 @@ class Router:
         self._catalogue = self._published_kinds = watch_caches.catalogue
         self._jobs: JobResourceHandler | None = None
         self._images: Callable[[], ImageService] | None = None
+        self._backups: Callable[[], BackupService] | None = None
+        self._find_backup_session: Callable[[str], Session | None] = lambda _: None
         self._listers = listers
         self.monitoring_directory: Path | None = None
         self._virtual_addresses: VirtualAddressHandler | None = None
@@ -213,6 +219,12 @@ class Router:
     def serve_images(self, service: Callable[[], ImageService]) -> None:
         """Add the paths of the cluster's images."""
         self._images = service
+
+    def serve_backups(
+        self, service: Callable[[], BackupService], find_session: Callable[[str], Session | None]
+    ) -> None:
+        """Add the paths of backups, and of their repositories."""
+        self._backups, self._find_backup_session = service, find_session
 
     def serve_virtual_addresses(
         self, store: Store, config: VirtualAddressConfig
@@ -355,6 +367,8 @@ class Router:
             return await handler.handle(user, request)
         if request.path.startswith(IMAGES_PATH) and self._images is not None:
             return await self._route_image_request(self._images, request)
+        if request.path.startswith(_BACKUP_PATHS) and self._backups is not None:
+            return await self._route_backup_request(self._backups, request)
         if request.path.startswith(AGENTS_PATH):
             user = await self.access.authenticate_request(request)
             return await self._pod_streams.handle_request_from_node_agent(user, request)
@@ -378,6 +392,19 @@ class Router:
         from decube.apiserver.handlers import images  # noqa: PLC0415 - only with images
 
         return await images.ImageHandler(service, self.access, self._listers).handle(user, request)
+
+    async def _route_backup_request(
+        self, service: Callable[[], BackupService], request: ApiRequest
+    ) -> Response | HijackedResponse:
+        from decube.apiserver.handlers import backup_repository, backups  # noqa: PLC0415 - optional
+
+        if request.path.startswith(_BACKUP_PATHS[1]):
+            return await backup_repository.serve_repository(self._find_backup_session, request)
+        user = await self.access.authenticate_request(request)
+        await self._flow_control.admit(request, user)
+        return await backups.BackupHandler(service, self.access, self._listers).handle(
+            user, request
+        )
 
     def _build_write_options(
         self, target: ResourceRequest, request: ApiRequest, user: User

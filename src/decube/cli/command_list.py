@@ -55,6 +55,10 @@ _COMMANDS: Final = {
             "Delete objects, and wait until they are gone, for at most 10 minutes.",
         ),
         "images": ("images", "Store images in the cluster, without a registry."),
+        "backups": (
+            "backups.commands",
+            "Back up and restore namespaces with the files of their volumes.",
+        ),
         "addons": ("addons.commands", "Install components such as an ingress controller."),
         "https": ("https.commands", "Get certificates for Ingresses, and publish the web page."),
     },

@@ -153,6 +153,7 @@ async def open_application(
     if settings.orchestrator.enabled:
         orchestrator = await _create_orchestrator(node, dependencies, real_pods, access_part, jobs)
         parts += (orchestrator.part, orchestrator.connection_details, orchestrator.images)
+        parts += (orchestrator.backups,)
         if settings.security.issue_certificates:
             await listeners.use_issued_certificate(orchestrator)
     metrics.register(listeners.port_metrics)

@@ -20,6 +20,7 @@ from decube.apiserver.identity.files import CredentialFileWriter
 from decube.apiserver.identity.renewal import CertificateRenewer
 from decube.client.destination import ServerAddress
 from decube.config.reserved_addresses import reserved_addresses_of_server
+from decube.daemon.backups import BackupsPart
 from decube.daemon.cluster_networks import confirm_networks
 from decube.daemon.images import ImagesPart
 from decube.daemon.joining import MachineRegistrar
@@ -143,6 +144,7 @@ class Orchestrator:
             directory, name = Path(settings.manifests_dir), node.settings.node.id
             node.part_problems.append(self.part.add_manifest_applier_task(directory, name))
         self.images = ImagesPart(node, store, data_directory, self.part)
+        self.backups = BackupsPart(node, store, data_directory, self.part, self.files, keyring)
         self._create_listener()
 
     def _create_listener(self) -> None:

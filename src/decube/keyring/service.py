@@ -111,6 +111,11 @@ class Keyring:
         return self.stored.merged(self._file_keys).merged(self._snapshot_keys)
 
     @property
+    def cluster_secret(self) -> str:
+        """The current cluster secret; "" on a standby without one."""
+        return self._secret
+
+    @property
     def file_keys(self) -> Keys:
         """The keys in this server's key files, which releases without a keyring used."""
         return self._file_keys

@@ -53,6 +53,8 @@ API_SERVERS_PREFIX: Final = b"/decube/kubernetes/servers/"
 """The address of each live server that runs the orchestrator."""
 IMAGES_PREFIX: Final = b"/decube/images/"
 """The records of the images that servers store."""
+BACKUPS_PREFIX: Final = b"/decube/backups/"
+"""The records and schedules of the backups of applications."""
 LEADER_KEY: Final = b"/decube/leader"
 """The leader election key of a store that several servers share."""
 

@@ -119,7 +119,7 @@ class KubernetesControlPlanePart(Part):
         # Only one set of controllers runs at a time: they share the cache of relations.
         self._controllers_lock = asyncio.Lock()
         self.health = ControlPlaneHealthReporter(self._watch_caches, self._supervisor)
-        links = AgentConnectionBroker(RandomIds())
+        links = self.agents = AgentConnectionBroker(RandomIds())
         self._listers = ObjectLister(
             self._leases, self._watch_caches, self._clock, AgentTunnelDialer(links)
         )
@@ -143,6 +143,7 @@ class KubernetesControlPlanePart(Part):
         self._revision_times = router.history.revision_times
         self._diagnosis = router.diagnosis
         self._serve_jobs, self.serve_images = router.serve_jobs, router.serve_images
+        self.serve_backups = router.serve_backups
         self.api = KubernetesApi(router, Auditor(guard), drain)
         self.flat_pods = RestApiPodWriter(router.access, registry, self._watch_caches)
         self.role_store = QuotaEnforcingRoleStore(store, registry.quotas)
@@ -196,6 +197,11 @@ class KubernetesControlPlanePart(Part):
         if not self._guard.is_access_controlled:
             return None
         return [info.address for info in self.servers.cached_running_servers() if info.address]
+
+    @property
+    def listers(self) -> ObjectLister:
+        """The objects in the watch caches."""
+        return self._listers
 
     def served_kinds(self) -> Sequence[ResourceKind]:
         """Return the built-in and custom kinds."""

@@ -52,6 +52,7 @@ PREFIXES: Final = {
     "executors": "commands",
     "finished-runs": "guarded",
     "images": "guarded",
+    "backups": "guarded",
     "job-revisions": "guarded",
     "job-secrets": "commands",
     "jobs": "commands",

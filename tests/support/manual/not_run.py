@@ -29,6 +29,9 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "docker pull": _NO_DOCKER,
         "cp shop.yaml": _INSTALLED,
     },
+    "application-backups.md": {
+        "": "it needs the reader's applications; see tests/integration/backups"
+    },
     "backup.md": {
         "age-keygen": "tests do not have the package age; DeCube does not need it",
         "decube snapshots create  ": "its `...` stands for the flags of the reader's own etcd",

@@ -48,6 +48,7 @@ _DECUBE_VIEW: Final = (
     _rule(READ, DECUBE, "runs/files", "runs/log", "schedules", "snapshots", "triggers"),
     _rule(READ, DECUBE, "jobsources"),
     _rule(("list",), DECUBE, "images"),
+    _rule(("get", "list"), DECUBE, "backups", "backups/schedule"),
     _rule(("get",), DECUBE, "metrics", "nodeinfo"),
     # In Kubernetes, metrics-server adds these to `view`.
     _rule(READ, "metrics.k8s.io", "nodes", "pods"),
@@ -58,6 +59,7 @@ _DECUBE_EDIT: Final = (
     _rule(("create",), DECUBE, "jobsources/sync", "snapshots"),
     _rule(("get",), DECUBE, "snapshots/verify"),
     _rule(("create", "delete", "get"), DECUBE, "images"),
+    _rule(("create",), DECUBE, "backups", "backups/restore", "backups/verify"),
 )
 _DECUBE_ADMIN: Final = (
     _rule(WRITE, DECUBE, "clusters", "executors", "jobs", "replication", "snapshots"),
@@ -66,6 +68,8 @@ _DECUBE_ADMIN: Final = (
     _rule(("get",), DECUBE, "vaultsecrets"),
     _rule(("delete",), DECUBE, "runs/log"),
     _rule(("create",), DECUBE, "snapshots/restore"),
+    _rule(("delete",), DECUBE, "backups"),
+    _rule(("delete", "update"), DECUBE, "backups/schedule"),
 )
 
 _EVENTS: Final = ("", "events.k8s.io")

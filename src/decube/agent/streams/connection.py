@@ -39,6 +39,7 @@ class PodStreamRequest(msgspec.Struct):
     `kind` is `log`, `exec`, `attach`, `portforward`, `proxy` or `tunnel` for a pod. `proxy` and
     `tunnel` connect to its `port`, with TLS if `is_secure`. `node` is like `proxy` for a port of
     the node, and `kubelet` a request to the kubelet API; their `pod` has only the node's name.
+    `backup` opens a link for `backups/protocol.py`.
     """
 
     id: str

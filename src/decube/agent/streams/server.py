@@ -24,10 +24,12 @@ from decube.containers.rpc import is_unreachable
 from decube.kit.errors import DecubeError, Unavailable
 from decube.kit.http.messages import MalformedMessage
 from decube.kit.http.server import Request
+from decube.kit.net.addresses import Address
 from decube.kit.tasks import cancel_and_wait
 
 if TYPE_CHECKING:
     from decube.agent.api_servers import ApiServerAddressTracker
+    from decube.agent.backups.activation import NodeBackups
     from decube.agent.kubelet_api.api import KubeletApi
     from decube.agent.pods.context import PodWorkerDependencies
     from decube.client.destination import ServerAddress
@@ -54,9 +56,14 @@ class PodStreamingServer:
     """Watches all API servers for `logs`, `exec` and proxy requests, and serves each in a task."""
 
     def __init__(
-        self, servers: ApiServerAddressTracker, node: PodWorkerDependencies, kubelet: KubeletApi
+        self,
+        servers: ApiServerAddressTracker,
+        node: PodWorkerDependencies,
+        kubelet: KubeletApi,
+        backups: NodeBackups,
     ) -> None:
         self._kubelet = kubelet
+        self._backups = backups
         self._servers = servers
         self._node = node
         self._path = f"/decube/v1/agents/{node.name}"
@@ -143,6 +150,9 @@ class PodStreamingServer:
                         await proxy_http_to_pod_or_node(request, self._node, connection)
                     elif request.kind == "kubelet":
                         await _serve_node_proxy_request(request, self._kubelet, connection)
+                    elif request.kind == "backup":
+                        server = Address(config.destination.host, config.destination.port or 0)
+                        await self._backups.worker.serve(connection, str(server))
                     elif request.kind == "tunnel":
                         await tunnel_tcp_to_pod(request, self._node, connection)
                     else:

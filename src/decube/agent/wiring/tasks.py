@@ -10,6 +10,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from decube.agent.backups.activation import NodeBackups
 from decube.agent.eviction import (
     evict_pods_over_storage_limits,
     evict_pods_under_node_pressure,
@@ -53,6 +54,7 @@ def background_tasks(
     options, servers, services = agent.options, agent.servers, agent.services
     node = agent.node
     pods = agent.pods.list_admitted_pods
+    backups = NodeBackups(options.data, node.runtime, pods)
     cni = CniMonitor(options, node.config.networks, agent.problems, pods)
     return {
         "reservation": partial(agent.reservation.run, node.runtime, pods, agent.clock),
@@ -77,7 +79,8 @@ def background_tasks(
         "storage-limits": partial(evict_pods_over_storage_limits, node, agent.pods),
         "memory": partial(_malloc_trim_periodically, agent.clock),
         "package": partial(installed_package().watch, partial(_report_package_problem, agent)),
-        "streams": PodStreamingServer(servers, node, agent.kubelet_api).run,
+        "streams": PodStreamingServer(servers, node, agent.kubelet_api, backups).run,
+        "backups": backups.run,
         **_storage_tasks(agent),
         **_image_tasks(agent),
         **_monitoring_tasks(agent),

@@ -14,7 +14,7 @@ from decube.kube.schema.protobuf import MEDIA_TYPE
 from decube.serving.rest.transport.connection import requested_upgrade
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import AsyncIterator, Callable, Mapping
 
     from decube.access.users import User
     from decube.registry.options import WriteOptions
@@ -164,6 +164,14 @@ class ApiRequest:
             else kind.custom.deprecation_warning
         )
         return [deprecation, *of_write] if deprecation else of_write
+
+    async def body_chunks(self) -> AsyncIterator[bytes]:
+        """Yield the body as it arrives. Raises `StatusError` if it is cut off."""
+        while (message := await self._receive())["type"] == "http.request":
+            yield message.get("body", b"")
+            if not message.get("more_body"):
+                return
+        raise bad_request("the request ended before its body")
 
     async def read_body(self, bytes_max: int = _BODY_BYTES_MAX) -> bytes:
         """Read the whole body. Raises `StatusError` if it is cut off or is too large."""

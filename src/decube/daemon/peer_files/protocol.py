@@ -16,6 +16,7 @@ Key = Annotated[
     str,
     msgspec.Meta(
         pattern=r"\A(snapshots|job-logs|job-files|images)(/[A-Za-z0-9][A-Za-z0-9._-]{0,200}){0,3}\Z"
+        r"|\Abackups(/[a-z0-9][A-Za-z0-9._-]{0,200}){0,5}\Z"
     ),
 ]
 """A path below the folders that servers share. No other file of a server can be named."""

@@ -1,0 +1,1 @@
+"""Backs up and restores the local volumes of a node, as the leading server requests."""

@@ -1,0 +1,183 @@
+"""The messages between the leader and an agent: lines of JSON on a link that the agent opens.
+
+The leader sends a task. The agent sends `Reached` after each step, and waits for `Proceed`, so that
+all nodes advance together; it ends with a `Report`. Without the link, it stops and cleans up.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+import msgspec
+
+from decube.backups.types import Owner, Volume
+from decube.kit.errors import Invalid, Unavailable
+from decube.kit.tasks import cancel_and_wait
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Coroutine
+
+T = TypeVar("T")
+TASK_KIND: Final = "backup"
+_HEARTBEAT_S: Final = 5.0
+_SILENCE_S_MAX: Final = 30.0
+_LINE_BYTES_MAX: Final = 4 << 20
+_PATH_BYTES_MAX: Final = 4000
+
+
+class _Message(msgspec.Struct, frozen=True, tag=True):
+    pass
+
+
+class RepositoryAccess(msgspec.Struct, frozen=True):
+    """Opens one repository on the leader's Kubernetes port, for one operation."""
+
+    token: str
+    password: str
+    key_id: str
+    ca_pem: str
+
+    def __repr__(self) -> str:
+        return "RepositoryAccess()"
+
+
+class Hook(msgspec.Struct, frozen=True, kw_only=True):
+    """The commands of a pod. After a failure of `before`, its `claims` are not saved."""
+
+    pod: str
+    pod_uid: str
+    container: str
+    before: tuple[str, ...]
+    after: tuple[str, ...]
+    timeout_s: float
+    pause_s_max: float
+    claims: tuple[str, ...]
+
+
+class VolumeSource(msgspec.Struct, frozen=True):
+    """A local volume to save, or the `directory` in it that stands for it."""
+
+    claim: str
+    volume: str
+    directory: str = ""
+
+
+class VolumeTarget(msgspec.Struct, frozen=True):
+    """A snapshot, and the local volume that gets its files. `is_new` if no pod can have it yet."""
+
+    claim: str
+    volume: str
+    snapshot: str
+    owner: Owner | None
+    is_new: bool
+
+
+class BackupTask(_Message, frozen=True):
+    """Runs the hooks `before`, saves the volumes, and runs the hooks `after`: three steps."""
+
+    repository: RepositoryAccess
+    namespace: str
+    backup: str
+    volumes: list[VolumeSource]
+    hooks: list[Hook]
+
+
+class RestoreTask(_Message, frozen=True):
+    """Restores into new directories, and then moves these into place: two steps.
+
+    With `paths`, only those move, from the snapshot's path to the volume's.
+    """
+
+    repository: RepositoryAccess
+    namespace: str
+    volumes: list[VolumeTarget]
+    paths: dict[str, str]
+    overwrite: bool
+
+
+class Reached(_Message, frozen=True):
+    """The agent has finished a step."""
+
+
+class Proceed(_Message, frozen=True):
+    """All nodes have finished the step."""
+
+
+class Progress(_Message, frozen=True):
+    """The bytes of a volume that restic has processed, and those that it knows of."""
+
+    claim: str
+    done_bytes: int
+    total_bytes: int
+
+
+class Report(_Message, frozen=True):
+    """The end of a task."""
+
+    volumes: list[Volume] = []
+    errors: list[str] = []
+
+
+Message = BackupTask | RestoreTask | Reached | Proceed | Progress | Report
+_DECODER: Final = msgspec.json.Decoder(Message)
+
+
+class LinkLost(Unavailable):
+    """The other side has closed the link, or is silent."""
+
+
+class Channel:
+    """One side of a link. `read` returns b"" at the end."""
+
+    def __init__(
+        self,
+        read: Callable[[], Awaitable[bytes]],
+        write: Callable[[bytes], Awaitable[None]],
+        peer: str,
+    ) -> None:
+        self._read, self._write, self._peer = read, write, peer
+        self._received: asyncio.Queue[Message] = asyncio.Queue(16)
+
+    async def run(self, work: Coroutine[Any, Any, T]) -> T:
+        """Do work that uses the channel. If the link fails, cancel it and raise `LinkLost`."""
+        working = asyncio.ensure_future(work)
+        tasks = working, *map(asyncio.ensure_future, (self._read_lines(), self._send_heartbeats()))
+        try:
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            if not working.done():
+                raise LinkLost(f"the connection to {self._peer} was lost")
+            return working.result()
+        finally:
+            await cancel_and_wait(*tasks)
+
+    async def send(self, message: Message) -> None:
+        """Send a message."""
+        await self._write(msgspec.json.encode(message) + b"\n")
+
+    async def receive(self) -> Message:
+        """Return the next message."""
+        return await self._received.get()
+
+    async def _read_lines(self) -> None:
+        rest = b""
+        while len(rest) < _LINE_BYTES_MAX:
+            async with asyncio.timeout(_SILENCE_S_MAX):
+                if not (chunk := await self._read()):
+                    return
+            *lines, rest = (rest + chunk).split(b"\n")
+            for line in filter(None, lines):
+                await self._received.put(_DECODER.decode(line))
+
+    async def _send_heartbeats(self) -> None:
+        while True:
+            await asyncio.sleep(_HEARTBEAT_S)
+            await self._write(b"\n")
+
+
+def relative_path(text: str) -> str:
+    """Return a path below a volume's top without redundant parts. Raises `Invalid`."""
+    parts = [part for part in text.split("/") if part not in ("", ".")]
+    if not parts or ".." in parts or "\0" in text or len(text.encode()) > _PATH_BYTES_MAX:
+        raise Invalid(f"{text[:100]!r} is no path in a volume, such as uploads/logo.png")
+    return "/".join(parts)

@@ -1,0 +1,1 @@
+"""The servers' side of backups: repositories, records, and the leader's operations."""

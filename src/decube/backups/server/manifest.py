@@ -1,0 +1,44 @@
+"""The manifest of a backup: its record and its objects. Writing it completes the backup."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from decube.backups.repositories import MANIFEST_FILE
+from decube.backups.types import Backup
+from decube.kit.errors import Corrupt
+
+if TYPE_CHECKING:
+    from decube.backups.server.context import BackupContext
+    from decube.backups.server.repository import Repository
+
+
+class Manifest(msgspec.Struct, frozen=True):
+    """`items` are in an order in which they can be created."""
+
+    backup: Backup
+    items: list[dict[str, Any]]
+
+
+async def write_manifest(context: BackupContext, manifest: Manifest) -> str:
+    """Store a manifest, and return the id of its snapshot. Raises `DecubeError`."""
+    backup = manifest.backup
+    summary = await context.restic(
+        context.repository(backup.namespace, "objects", context.server),
+        "append",
+        *("backup", "--stdin", f"--stdin-filename={MANIFEST_FILE}"),
+        *(f"--host={backup.namespace}", f"--tag={backup.id}"),
+        content=msgspec.json.encode(manifest),
+    )
+    return str(msgspec.json.decode(summary)["snapshot_id"])
+
+
+async def read_manifest(context: BackupContext, repository: Repository, snapshot: str) -> Manifest:
+    """Read a manifest. Raises `DecubeError`."""
+    content = await context.restic(repository, "read", "dump", snapshot, f"/{MANIFEST_FILE}")
+    try:
+        return msgspec.json.decode(content, type=Manifest)
+    except ValueError as error:
+        raise Corrupt(f"the snapshot {snapshot[:8]} is no backup of this release") from error

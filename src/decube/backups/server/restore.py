@@ -1,0 +1,130 @@
+"""Runs a restore: the namespace, then its volumes, and only then the other objects.
+
+Each step looks at what exists, so the next leader can repeat an attempt.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+from urllib.parse import quote
+
+from msgspec.structs import replace
+
+from decube.backups.server.manifest import read_manifest
+from decube.backups.server.restore_objects import ObjectWriter, in_namespace, is_allowed
+from decube.backups.server.restore_volumes import VolumeRestorer
+from decube.backups.types import Backup, Restore, Volume
+from decube.images.references import REGISTRY
+from decube.kit.errors import Conflict, Denied, NotFound
+from decube.kube.kinds import NAMESPACES
+from decube.transfer.items import CLAIM
+
+if TYPE_CHECKING:
+    from decube.backups.server.context import BackupContext
+    from decube.backups.server.nodes import ProgressByClaim
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.resource import Object
+
+_ROUTES: Final = ("Ingress", "HTTPRoute", "IngressRoute")
+_FOR_ONE_NAMESPACE: Final = (
+    *("ClusterRoleBinding", "PersistentVolume", "APIService"),
+    *("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"),
+)
+"""Cluster-scoped objects that name the original namespace."""
+
+
+async def run_restore(
+    context: BackupContext, restore: Restore, progress: ProgressByClaim
+) -> Restore:
+    """Return the finished restore. Raises `DecubeError`, and then has created no workload."""
+    request, source = restore.request, restore.namespace
+    backup = await context.records.get(source, request.backup)
+    if not isinstance(backup, Backup) or not backup.is_restorable:
+        raise NotFound(f"the backup {request.backup} is gone")
+    with context.api() as admin, context.api(_impersonation(restore)) as user:
+        await _require_access_to_volumes(user, restore)
+        repository = context.repository(source, "objects", backup.server)
+        items = (await read_manifest(context, repository, backup.manifest)).items
+        items, notes = await _select_objects(admin, restore, items)
+        claims = {obj["metadata"]["name"]: obj for obj in items if obj["kind"] == CLAIM}
+        volumes = VolumeRestorer(context, restore, admin, user)
+        saved = _saved_volumes(backup, restore, claims)
+        await volumes.plan(saved)
+        writer = ObjectWriter(admin, user, source, overwrite=request.overwrite)
+        for obj in items:
+            if "namespace" not in obj["metadata"]:
+                await writer.write(obj)
+                if obj["kind"] == "Namespace" and writer.errors:
+                    raise Conflict(writer.errors[-1])
+        await volumes.run(backup, claims, progress)
+        results = tuple(volumes.results.values())
+        await context.records.update(restore, volumes=results)
+        names = {volume.name for volume in saved}
+        for obj in () if request.volume else items:
+            is_restored = obj["kind"] == CLAIM and obj["metadata"]["name"] in names
+            if "namespace" in obj["metadata"] and not is_restored:
+                await writer.write(obj)
+    errors = [f"volume {kept.name}: {kept.message}" for kept in results if kept.state == "Kept"]
+    errors += [] if request.volume else [f"the backup lacks: {gap}" for gap in backup.errors]
+    errors += writer.errors
+    return replace(
+        restore,
+        phase="Partial" if errors else "Succeeded",
+        errors=tuple(errors),
+        notes=(*restore.notes, *notes),
+        volumes=results,
+        created=writer.counts["created"],
+        replaced=writer.counts["replaced"],
+        kept=writer.counts["kept"],
+    )
+
+
+def _impersonation(restore: Restore) -> list[tuple[str, str]]:
+    headers = [("impersonate-user", restore.user)]
+    headers += [("impersonate-group", group) for group in restore.groups]
+    for key, values in restore.extra:
+        headers += [(f"impersonate-extra-{quote(key, safe='')}", value) for value in values]
+    return headers
+
+
+async def _require_access_to_volumes(user: KubernetesClient, restore: Restore) -> None:
+    """Whoever may create pods can read and write all volumes of the namespace already."""
+    for namespace in dict.fromkeys((restore.namespace, restore.target)):
+        if not await is_allowed(user, "create", "pods", namespace):
+            raise Denied(f"a restore needs the permission to create pods in {namespace}")
+
+
+def _saved_volumes(backup: Backup, restore: Restore, claims: dict[str, Object]) -> list[Volume]:
+    saved = [
+        volume
+        for volume in backup.volumes
+        if volume.state == "Saved" and restore.request.volume in ("", volume.name)
+    ]
+    present = [volume for volume in saved if volume.name in claims]
+    if restore.request.volume and not present:
+        raise NotFound(f"the claim {restore.request.volume} was deleted during this backup")
+    return present
+
+
+async def _select_objects(
+    admin: KubernetesClient, restore: Restore, items: list[Object]
+) -> tuple[list[Object], list[str]]:
+    """Return the objects for the target namespace, and what the user must know about them."""
+    source, target, notes = restore.namespace, restore.target, []
+    if restore.request.volume:
+        items = [obj for obj in items if obj["kind"] in ("Namespace", CLAIM)]
+    left_out: tuple[str, ...] = ()
+    if source != target:
+        left_out = _FOR_ONE_NAMESPACE
+        with suppress(NotFound):
+            await admin.get(NAMESPACES, "", source)
+            left_out = (*_FOR_ONE_NAMESPACE, *_ROUTES)
+    for obj in items:
+        if obj["kind"] in left_out:
+            subject = f"{obj['kind'].lower()} {obj['metadata']['name']}"
+            notes.append(f"{subject} is left out: it belongs to the original namespace")
+    if f"{REGISTRY}/" in str(items):
+        notes.append(f"backups have no images: if those of {REGISTRY} are missing, push them again")
+    selected = [obj for obj in items if obj["kind"] not in left_out]
+    return [in_namespace(obj, source, target) for obj in selected], notes

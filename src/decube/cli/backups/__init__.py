@@ -1,0 +1,1 @@
+"""`decube backups`."""

@@ -1,0 +1,145 @@
+"""Permissions, new machines, schedules and problems: backups of namespaces without volumes."""
+
+from __future__ import annotations
+
+import shutil
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.orchestrator.backups import Backups, restic_on_path
+from tests.support.orchestrator.server import Orchestrator
+from tests.support.orchestrator.teams import Teams
+from tests.support.waiting import wait_until
+
+from decube.kube import kinds
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+    from tests.support.orchestrator.teams import Member
+
+SECRET = "Zk3vQ8xW1nB7tY5rL0pM4sD9gH2jC6aF8eU1iO3wXyz"  # noqa: S105 - of this test
+
+
+@pytest.fixture(scope="module")
+def teams(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Teams]:
+    directory = tmp_path_factory.mktemp("server")
+    with restic_on_path(directory), Orchestrator(directory) as server:
+        server.ensure_started()
+        yield Teams(server)
+
+
+def backups_of(member: Member, namespace: str = "") -> Backups:
+    return Backups(member.server, namespace or member.namespace, member.token)
+
+
+def reasons(member: Member) -> list[str]:
+    problems = member.send_to_rest_port("GET", "/problems").body["problems"]
+    return [problem["reason"] for problem in problems if problem["source"] == "backups"]
+
+
+def test_a_team_reaches_only_its_own_backups(teams: Teams) -> None:
+    red, blue = teams.add("red"), teams.add("blue")
+    assert red.create(kinds.CONFIG_MAPS, "settings", data={"a": "1"}).is_ok
+    backup = backups_of(red).run("create")["id"]
+    for command in (
+        ("list",),
+        ("create",),
+        ("show", backup),
+        ("verify",),
+        ("delete", backup, "--yes"),
+        ("schedule", "@daily"),
+        ("restore", "--to-namespace", "blue"),
+    ):
+        assert "forbidden" in backups_of(blue, "red").error(*command)
+    assert "forbidden" in backups_of(red).error("restore", "--to-namespace", "blue")
+    assert "forbidden" in backups_of(red).error("schedule", "@daily", "-A")
+    assert red.send("GET", "/decube/v1/backup-repository/config").status == 401
+
+    assert red.delete(kinds.CONFIG_MAPS, "settings").is_ok
+    assert backups_of(red).run("restore")["created"] == 1
+    assert red.patch(kinds.CONFIG_MAPS, "settings", {"data": {"a": "2"}}).is_ok
+    assert backups_of(red).run("restore")["created"] == 0
+    assert red.get(kinds.CONFIG_MAPS, "settings")["data"] == {"a": "2"}
+    backups_of(teams.root, "red").run("restore", "--overwrite", "--yes")
+    assert red.get(kinds.CONFIG_MAPS, "settings")["data"] == {"a": "1"}
+
+
+def test_a_restore_grants_no_rights(teams: Teams) -> None:
+    green, root = teams.add("green"), teams.root.within("green")
+    role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"}
+    subjects = [{"kind": "User", "name": "green"}]
+    assert root.create(kinds.ROLE_BINDINGS, "revoked", roleRef=role, subjects=subjects).is_ok
+    backups_of(green).run("create")
+    assert root.delete(kinds.ROLE_BINDINGS, "revoked").is_ok
+    restore = backups_of(green).run("restore", is_ok=False)
+    assert (restore["phase"], len(restore["errors"])) == ("Partial", 1)
+    assert restore["errors"][0].startswith("rolebinding revoked")
+    assert root.get(kinds.ROLE_BINDINGS, "revoked")["kind"] == "Status"
+
+
+def test_the_next_owner_of_a_name_gets_no_backups(teams: Teams) -> None:
+    first = teams.add("reused")
+    assert first.create(kinds.SECRETS, "private", stringData={"a": "1"}).is_ok
+    backup = backups_of(first).run("create")["id"]
+    teams.server.kubectl("delete", "namespace", "reused")
+    second = backups_of(teams.add("reused"))
+    assert not second.phases()
+    assert "has no backup" in second.error("restore", backup)
+    assert backups_of(teams.root, "reused").phases() == {backup: "Succeeded"}
+
+
+def test_a_failing_location_is_a_problem_until_a_backup_succeeds(teams: Teams) -> None:
+    member = teams.add("broken")
+    (obstacle := teams.server.directory / "data" / "backups" / "broken").parent.mkdir(exist_ok=True)
+    obstacle.write_text("a file")
+    assert str(obstacle) in backups_of(member).error("create")
+    assert reasons(member) == ["BackupFailed"]
+    obstacle.unlink()
+    backups_of(member).run("create")
+
+
+def test_the_secret_and_the_location_are_enough(tmp_path: Path) -> None:
+    def server(name: str, secret: str) -> Orchestrator:
+        (tmp_path / name).mkdir()
+        settings = {"DECUBE_SNAPSHOT_LOCATION": str(location), "DECUBE_CLUSTER_SECRET": secret}
+        return Orchestrator(tmp_path / name, **settings)
+
+    (location := tmp_path / "location").mkdir()
+    with restic_on_path(tmp_path):
+        with server("old", SECRET) as old:
+            old.ensure_started()
+            old.kubectl("create", "namespace", "shop")
+            old.kubectl(
+                "-n", "shop", "create", "secret", "generic", "db", "--from-literal=a=hunter2"
+            )
+            old.kubectl("-n", "shop", "create", "deployment", "web", "--image=any")
+            backup = Backups(old, "shop").run("create")["id"]
+        shutil.rmtree(tmp_path / "old")
+        with server("new", SECRET) as new:
+            new.ensure_started()
+            backups = Backups(new, "shop")
+            assert backups.phases("-A") == {backup: "Succeeded"}
+            assert backups.run("restore")["created"] == 3
+            assert "aHVudGVyMg==" in new.kubectl("-n", "shop", "get", "secret/db", "-o", "yaml")
+            backups.text("delete", backup, "--yes")
+            assert not list(location.glob("backups/shop/objects/data/*/*"))
+
+
+@pytest.mark.slow  # Schedules count in minutes.
+def test_a_schedule_takes_backups_and_lets_old_ones_expire(teams: Teams) -> None:
+    backups = backups_of(teams.add("scheduled"))
+    assert "minute" in backups.error("schedule", "61 * * * *")
+    manual = backups.run("create")["id"]
+    keep = ("--keep-last=1", "--keep-daily=0", "--keep-weekly=0", "--keep-monthly=0")
+    assert "1 last" in backups.text("schedule", "* * * * *", *keep)
+    seen: set[str] = set()
+
+    def has_replaced_one() -> bool:
+        phases = backups.phases()
+        seen.update(phases)
+        return len(seen) > 2 and list(phases.values()) == ["Succeeded"] * 2 and manual in phases
+
+    wait_until(has_replaced_one, "two scheduled backups", 200)
+    assert not backups.run("schedule", "--off")["schedules"]
