@@ -19,6 +19,7 @@ from decube.access.authorization.rules import Rule, RuleSet
 from decube.access.control import AccessControl
 from decube.access.guarded_mode import is_guarded
 from decube.access.permissions import PUBLIC, Attributes, Permission
+from decube.alerts.part import AlertsPart
 from decube.api.access_control.local_access import LocalAccessPart
 from decube.api.access_control.part import AccessPart
 from decube.api.keys.part import KeysPart
@@ -293,6 +294,7 @@ def parts(*, optional: bool = False) -> tuple[Part, ...]:
         ),
         EtcdClustersPart(_NOTHING),
         ProblemsPart((), (), control),
+        AlertsPart(cast("Any", SimpleNamespace(store=_NOTHING, keyring=_NOTHING))),
         WebPart(_NOTHING, _NOTHING, control),
     )
 

@@ -13,7 +13,7 @@ PACKAGES_OF_PARTS: Final = {
     "orchestrator": (
         "orchestrator", "controllers", "scheduler", "apiserver", "registry", "agent", "kube",
     ),
-    **{name: (name,) for name in ("jobs", "etcd_clusters", "snapshots", "web")},
+    **{name: (name,) for name in ("jobs", "etcd_clusters", "alerts", "snapshots", "web")},
     **{
         part.parent.name: (f"api/{part.parent.name}",)
         for part in TESTS.parent.glob("src/decube/api/*/part.py")
@@ -32,6 +32,7 @@ PARTS: Final = {
     "jobs": "jobs executor",
     "etcd-clusters": "etcd_clusters growth",
     "web": "web",
+    "alerts": "alerts notifications",
     "tables": "tables db",
     "snapshots": "snapshots archives",
     "replication": "replication leadership election migrate",

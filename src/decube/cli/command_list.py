@@ -123,6 +123,7 @@ _COMMANDS: Final = {
             "installation.upgrade",
             "Upgrade this machine without stopping its containers and jobs.",
         ),
+        "alerts": ("alerts.commands", "Send problems to mail, chat and webhooks."),
         "snapshots": ("snapshots.commands", "Create, check and restore snapshots."),
         "replication": ("server.replication", "Show and change which server is the primary."),
         "cluster": (

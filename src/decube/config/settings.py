@@ -15,6 +15,11 @@ from decube.config.sections.etcd import EtcdSettings
 from decube.config.sections.jobs import JobsSettings
 from decube.config.sections.logging import LoggingSettings
 from decube.config.sections.node import NodeSettings
+from decube.config.sections.notifications import (
+    AlertSettings,
+    NotificationSettings,
+    merge_notification_settings,
+)
 from decube.config.sections.orchestrator import OrchestratorSettings
 from decube.config.sections.replication import ReplicationSettings
 from decube.config.sections.security import SecuritySettings
@@ -37,3 +42,9 @@ class Settings(Section, frozen=True, kw_only=True):
     access: AccessSettings = AccessSettings()
     jobs: JobsSettings = JobsSettings()
     orchestrator: OrchestratorSettings = OrchestratorSettings()
+    notifications: NotificationSettings = NotificationSettings()
+    alerts: AlertSettings = AlertSettings()
+
+    def merged_notifications(self) -> NotificationSettings:
+        """Return `notifications`, completed by its earlier name `jobs.notifications`."""
+        return merge_notification_settings(self.notifications, self.jobs.notifications)

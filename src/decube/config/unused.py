@@ -170,7 +170,6 @@ _CONDITIONS: Final = (
             "jobs.file_",
             "jobs.history",
             "jobs.log_",
-            "jobs.notifications",
             "jobs.proctor_api",
             "jobs.secret_key_file",
         ),
@@ -179,8 +178,13 @@ _CONDITIONS: Final = (
     ),
     _IneffectiveKeysRule(
         ("jobs.notifications.mail_",),
-        lambda settings: not settings.jobs.notifications.mail_server,
+        lambda settings: not settings.merged_notifications().mail_server,
         "jobs.notifications.mail_server is empty",
+    ),
+    _IneffectiveKeysRule(
+        ("notifications.mail_username", "notifications.mail_password"),
+        lambda settings: not settings.merged_notifications().mail_server,
+        "notifications.mail_server is empty",
     ),
     _IneffectiveKeysRule(
         (

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 _POSITIVE_DURATIONS: Final = frozenset(
     {
         "access.max_staleness",
+        "alerts.delay",
         "api.rest.idle_timeout",
         "api.rest.timeout",
         "cluster.replace_after",

@@ -171,10 +171,11 @@ def _warn_padded_secrets(settings: Settings) -> Iterator[ConfigWarning]:
 
 
 def _warn_empty_signing_key(settings: Settings) -> Iterator[ConfigWarning]:
-    if settings.jobs.notifications.signing_secret == "whsec_":  # noqa: S105 - only the prefix
+    if settings.merged_notifications().signing_secret == "whsec_":  # noqa: S105 - only the prefix
         text = "webhooks are not signed, because there is no key after whsec_"
         hint = "append the output of `openssl rand -base64 32`"
-        yield ConfigWarning(text, {"setting": "jobs.notifications.signing_secret", "hint": hint})
+        section = "notifications" if settings.notifications.signing_secret else "jobs.notifications"
+        yield ConfigWarning(text, {"setting": f"{section}.signing_secret", "hint": hint})
 
 
 def _format_field(value: object) -> str:

@@ -19,6 +19,7 @@ from decube.access.guarded_mode import GuardedMode
 from decube.access.planted_tokens import mark_planted_tokens
 from decube.access.restores import AccessPreserver
 from decube.access.web_sessions import WebSessions
+from decube.alerts.part import AlertsNeeds, AlertsPart
 from decube.api.access_control.local_access import LocalAccessPart
 from decube.api.access_control.part import AccessPart
 from decube.api.keys.part import KeysPart
@@ -157,12 +158,14 @@ async def open_application(
         if settings.security.issue_certificates:
             await listeners.use_issued_certificate(orchestrator)
     metrics.register(listeners.port_metrics)
+    sources = server_problem_sources(node, store, backend, data_directory, gate.timeline)
+    alerts = _create_alerts_part(node, backend, dependencies)
+    parts += (alerts,)
     if settings.api.rest.enabled:
         web_sessions = WebSessions(SystemClock(), RandomIds())
         parts += await web_parts(
             node, backend, WebDependencies(store, metrics, access), web_sessions
         )
-        sources = server_problem_sources(node, store, backend, data_directory, gate.timeline)
         parts += (ProblemsPart(sources, parts, access),)
         await listeners.open_rest(parts, metrics, access, mode, web_sessions)
     if settings.api.grpc.enabled:
@@ -170,6 +173,7 @@ async def open_application(
         await listeners.open_grpc(parts, metrics, access, mode)
     if orchestrator is not None:
         await listeners.open_kubernetes(orchestrator)
+    alerts.connect(sources, parts)
     node.part_problems += [part.health_problem for part in parts]
     tasks = [task for part in parts for task in part.background_tasks()]
     tasks += _process_tasks(node, certificates, orchestrator, metrics, data_directory)
@@ -288,6 +292,21 @@ def _create_core_parts(
         maintenance,
         KeysPart(store, guard),
     )
+
+
+def _create_alerts_part(
+    node: NodeState, backend: Backend, dependencies: _PartDependencies
+) -> AlertsPart:
+    needs = AlertsNeeds(
+        settings=node.settings,
+        store=dependencies.store,
+        keyring=dependencies.keyring,
+        data_directory=dependencies.data_directory,
+        node_info=node.node_info,
+        is_stopping=lambda: bool(backend.store_errors and backend.store_errors()[0]),
+        has_access_control=lambda: dependencies.guard.is_on,
+    )
+    return AlertsPart(needs)
 
 
 def _peer_directories(node: NodeState) -> Peers | None:

@@ -41,12 +41,14 @@ def find_cluster_problems(cluster: KnownCluster) -> Iterator[Problem]:
         if not machine.healthy and machine.role != "spare" and machine.reason != status.reason:
             yield warning(
                 reason="MemberDown",
+                cause=f"Server {machine.name}",
                 message=f"the member {machine.name} is down{risk}: {machine.reason}",
                 next_step=f"run `decube doctor` on {machine.name}",
             )
         elif machine.healthy and machine.reason:
             yield warning(
                 reason="ManagerDown",
+                cause=f"Server {machine.name}",
                 message=f"{machine.name}: {machine.reason}",
                 next_step=f"start DeCube on {machine.name}, or run `decube doctor` there",
             )

@@ -184,7 +184,7 @@ class JobsPart(Part):
         stored_schedules = AdmittedObjects(store, SCHEDULES, unreadable, clock=clock, ids=ids)
         submitter = QueueSubmitter(runs, catalog, dispatcher)
         launcher = ScheduleLauncher(stored_schedules, submitter)
-        delivery = LazyDelivery(settings.jobs.notifications, catalog.secret)
+        delivery = LazyDelivery(settings.merged_notifications(), catalog.secret)
         stored_triggers = AdmittedObjects(store, TRIGGERS, unreadable, clock=clock, ids=ids)
         stored_schedules.admission = stored_triggers.admission = admission
         runs.admission = artifacts.admission = admission

@@ -241,7 +241,7 @@ def _delivery_problem(failure: DeliveryFailure) -> Problem:
         severity="warning",
         reason="NotificationFailed",
         message=f"its {failure.type} notification {outcome}: {failure.reason}",
-        next_step="check the receiver, the job's `notify` and the settings `jobs.notifications`",
+        next_step="check the receiver, the job's `notify` and the settings `notifications`",
         since=rfc3339(failure.failed_at),
     )
 

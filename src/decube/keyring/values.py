@@ -71,6 +71,9 @@ LOCATIONS: Final = (
     EncryptedFieldLocation(
         b"/decube/job-sources/", ("spec", "credential"), JOBS, "credential of source"
     ),
+    EncryptedFieldLocation(
+        b"/decube/alerts/receivers/", ("encrypted",), JOBS, "receiver of alerts", is_essential=True
+    ),
     EncryptedFieldLocation(b"/decube/runs/", *_OF_RUN),
     EncryptedFieldLocation(b"/decube/finished-runs/", *_OF_RUN),
 )

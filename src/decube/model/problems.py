@@ -13,6 +13,7 @@ SECRET_SKIPPED: Final = "SecretSkipped"  # noqa: S105 - a reason
 MAINTENANCE_FAILED: Final = "MaintenanceFailed"
 EARLIER_LOCATION_FAILED: Final = "EarlierLocationFailed"
 PACKAGE_REPLACED: Final = "PackageReplaced"
+DISK_FULL: Final = "DiskFull"
 FULL_STORE_STEP: Final = (
     "delete data, or raise etcd.quota_backend_bytes; `decube manual limits` says when to "
     "compact and to disarm the alarm yourself"
@@ -28,7 +29,8 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     `resource` is the plural name in the object's API, and `group` its API group if Kubernetes' API
     serves it. `reason` is a short CamelCase word, like that of a condition. `since` is RFC 3339.
     `title` is a better label than a `name` that is only an id. `source` is the area of the server
-    that reports it, such as `runs` or `snapshots`.
+    that reports it, such as `runs` or `snapshots`. `cause` is the `subject` of the root cause, if
+    that is another object.
     """
 
     kind: str
@@ -43,6 +45,7 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     since: str = ""
     title: str = ""
     source: str = ""
+    cause: str = ""
 
     @property
     def subject(self) -> str:

@@ -10,9 +10,11 @@ import structlog
 from decube.access.permissions import LimitedPermission, Permission, Verb
 from decube.archives.chunks import ChunkFormat
 from decube.archives.location.distributed import DistributedLocation
+from decube.archives.location.protocol import PEER_UNREACHABLE
 from decube.archives.settings import identity_matches_recipients
 from decube.config.local_files import SNAPSHOTS_REMEDY
 from decube.kit.clock import SystemClock
+from decube.kit.errors import DecubeError
 from decube.kit.version import product_version
 from decube.serving.part import GrpcCall, Part, Task
 from decube.serving.problem_source import ProblemSource
@@ -25,6 +27,7 @@ from decube.snapshots.metrics import SnapshotMetrics
 from decube.snapshots.problems import (
     RECENT_COUNT,
     BackupState,
+    describe_failed_location,
     find_anonymous_backups,
     find_failed_backup,
     find_old_backup,
@@ -160,11 +163,29 @@ class SnapshotsPart(Part):
             find=self._find_problems,
             permission=Permission("list", "snapshots"),
             interval_s=_PROBLEMS_INTERVAL_S,
+            is_local=True,
+            is_over=self._is_problem_over,
         )
         return (source,)
 
-    async def _find_problems(self) -> list[Problem]:
+    async def _is_problem_over(self, problem: Problem) -> bool:
+        """Only memory has failures and damage, so they end with a good snapshot after them."""
+        if problem.reason not in ("BackupFailed", "BackupDamaged", "NoBackup"):
+            return True
+        if problem.reason == "NoBackup" and not self._settings.enabled:
+            return True
         snapshots = (await self._service.list_own(RECENT_COUNT)).snapshots
+        good = next((view for view in snapshots if view.is_restorable), None)
+        return good is not None and good.name != problem.name and good.created_at >= problem.since
+
+    async def _find_problems(self) -> list[Problem]:
+        revision = (await self._store.status()).revision
+        try:
+            snapshots = (await self._service.list_own(RECENT_COUNT)).snapshots
+        except DecubeError as error:
+            if error.details.get("reason") == PEER_UNREACHABLE:
+                raise
+            return [describe_failed_location(self._service.last_failure(), error.message)]
         uptime_s = self._clock.monotonic_s() - self._started_s
         state = BackupState(snapshots, None, uptime_s, self._clock.now())
         problems = [
@@ -174,7 +195,7 @@ class SnapshotsPart(Part):
         ]
         # Only the leader takes snapshots, so a directory of another server need not have any.
         if self._settings.enabled and (self._is_shared or self._role.is_leader()):
-            state = state._replace(revision=(await self._store.status()).revision)
+            state = state._replace(revision=revision)
             problems += find_old_backup(state, self._settings)
         return problems
 

@@ -87,6 +87,26 @@ def find_failed_backup(state: BackupState) -> Iterator[Problem]:
         )
 
 
+def describe_failed_location(failure: SnapshotView | None, error: str) -> Problem:
+    """Return the problem of a location that cannot be listed, after this server's last failure."""
+    problem = partial(Problem, kind="Snapshot", resource="snapshots", severity="error")
+    if failure is not None:
+        message = f"the last snapshot failed: {failure.error}"
+        return problem(
+            name=failure.name,
+            reason="BackupFailed",
+            message=message,
+            next_step=_CREATE_STEP,
+            since=failure.created_at,
+        )
+    return problem(
+        name="location",
+        reason="LocationUnreadable",
+        message=f"the snapshots cannot be listed: {error}",
+        next_step=f"check snapshot.location; {_CREATE_STEP}",
+    )
+
+
 def find_anonymous_backups(state: BackupState, rejection: str) -> Iterator[Problem]:
     """Yield a problem if a client without credentials has recently asked for a snapshot."""
     newest = next((view for view in state.snapshots if view.anonymous), None)

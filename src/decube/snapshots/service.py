@@ -274,6 +274,12 @@ class Snapshots:
                 break
         return SnapshotPage(snapshots, continue_token, unreadable)
 
+    def last_failure(self) -> SnapshotView | None:
+        """Return the newest failed creation that this server remembers."""
+        views = (activity.view() for activity in self._activities.unfinished_creations())
+        failed = (view for view in views if view.status == "failed")
+        return max(failed, key=lambda view: view.id, default=None)
+
     async def progress(self, snapshot_id: str) -> SnapshotProgress:
         """Return the progress of the latest operation on a snapshot. Raises `NotFound`."""
         snapshot_id = await self.find(snapshot_id)

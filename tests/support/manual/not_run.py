@@ -24,6 +24,7 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "jq": "tests do not have the package jq",
         "": "run by tests/integration/tour/test_access_guide.py",
     },
+    "alerts.md": {"": "it needs the reader's mail server and chat; see tests/integration/alerts"},
     "addons.md": {
         "decube addons": "it pulls images; see tests/integration/containers/test_ingress_addon.py",
         "docker pull": _NO_DOCKER,

@@ -224,6 +224,12 @@ KEY_TESTS = {
     "test_special_addresses_and_redirects_are_not_reached",
     "jobs.git.use_proxy": f"{GIT_HOSTS}::test_the_proxy_is_used_only_on_request",
     "jobs.git.timeout": f"{GIT_HOSTS}::test_a_missing_git_and_a_silent_host_are_problems",
+    **dict.fromkeys(
+        (path for path in keys() if path.startswith("notifications.")),
+        "unit/notifications/test_settings.py::test_the_section_wins_over_its_earlier_name",
+    ),
+    "alerts.delay": "integration/alerts/test_one_server.py::"
+    "test_a_failing_backup_causes_one_mail_and_one_when_resolved",
     "jobs.notifications.use_proxy": "unit/jobs/notifications/test_settings.py::"
     "test_webhooks_use_the_proxy_only_on_request",
     "api.rest.idle_timeout": f"{SETTINGS}::test_an_idle_connection_to_rest_is_closed",

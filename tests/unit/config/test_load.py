@@ -51,6 +51,8 @@ CHOSEN = {
     "jobs.proctor_api": "true",
     "jobs.notifications.use_proxy": "true",
     "jobs.notifications.mail_server": "smtps://mail.example:465",
+    "notifications.use_proxy": "true",
+    "notifications.mail_server": "smtps://mail.example:465",
     "jobs.git.use_proxy": "true",
     "jobs.oidc_issuer": "https://decube.example/oidc",
     "jobs.vault.address": "https://vault.example:8200",
@@ -87,6 +89,7 @@ CHOSEN_LISTS = {
     "api.rest.cors_headers": ("If-Match, X-My", ("If-Match", "X-My")),
     "api.rest.allowed_hosts": ("a.example,b", ("a.example", "b")),
     "jobs.vault.namespace_paths": ("kv/{namespace}/", ("kv/{namespace}",)),
+    "notifications.allowed_networks": ("10.0.0.0/8", ("10.0.0.0/8",)),
     "jobs.git.allowed_networks": ("10.0.0.0/8", ("10.0.0.0/8",)),
     "jobs.vault.global_paths": ("kv/a, kv/b", ("kv/a", "kv/b")),
     "jobs.notifications.allowed_networks": (

@@ -12,9 +12,9 @@ from msgspec.structs import replace
 
 from decube.access.permissions import Attributes
 from decube.access.users import ANONYMOUS
-from decube.api.problems.evaluation import CHECK_FAILED, SharedEvaluation
 from decube.kit.errors import Denied, Invalid, Unauthenticated
 from decube.model.problems import ProblemList
+from decube.serving.problem_evaluation import CHECK_FAILED, SharedEvaluation
 from decube.serving.problem_source import PerUserProblemSource, ProblemSource
 
 if TYPE_CHECKING:

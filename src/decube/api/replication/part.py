@@ -75,7 +75,7 @@ class ReplicationPart(Part):
             return find_replication_problems(await asyncio.to_thread(membership.state), server)
 
         permission = Permission("get", "replication")
-        return (ProblemSource(name="replication", find=find, permission=permission),)
+        return (ProblemSource(name="replication", find=find, permission=permission, is_local=True),)
 
     def background_tasks(self) -> Sequence[Task]:
         """Return the task that forwards to the current primary."""

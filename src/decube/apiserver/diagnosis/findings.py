@@ -58,6 +58,8 @@ class Finding:
     cause: Finding | None = None
     stopped: str = ""
     """Why the cause is unknown, if the user may not read it."""
+    suspect: str = ""
+    """The `subject` of a likely cause that the finding's own object names."""
 
     def with_cause(self, find_cause: Callable[[], Finding | None]) -> Finding:
         """Return a copy whose `cause` is the result of `find_cause`.
@@ -90,6 +92,7 @@ class Finding:
             message=self.message[:_MESSAGE_LENGTH_MAX],
             next_step=self.next_step,
             since=self.since,
+            cause=self.suspect,
         )
 
     def summarize_with_root_cause(self) -> Problem:
@@ -102,6 +105,7 @@ class Finding:
         return msgspec.structs.replace(
             problem,
             reason=cause.reason,
+            cause=cause.subject,
             message=f"{problem.message}, because {cause.kind} {cause.name} {cause.message}",
             next_step=Diagnosis.from_finding(self).next_step,
         )

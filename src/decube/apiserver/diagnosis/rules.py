@@ -87,7 +87,9 @@ def _diagnose_stuck_deletion(
     if not step or view.seconds_since(since) < STARTUP_S:
         return None
     message = f"is stuck in deletion: {detail}"
-    return Finding(subject, "Terminating", message, step, "warning", since)
+    is_on_node = subject.kind is kinds.PODS and not obj["metadata"].get("finalizers")
+    suspect = f"Node {obj['spec'].get('nodeName')}" if is_on_node else ""
+    return Finding(subject, "Terminating", message, step, "warning", since, suspect=suspect)
 
 
 def _deletion_blocker(subject: DiagnosedObjectRef, obj: Object) -> tuple[str, str]:

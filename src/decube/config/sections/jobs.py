@@ -11,54 +11,14 @@ from decube.config.sections.base import (
     Section,
     integer_setting,
     path_setting,
-    secret_setting,
     string_setting,
 )
+from decube.config.sections.notifications import NotificationSettings
 from decube.kit.durations import Duration, parse_duration
 
 
-class NotificationSettings(Section, frozen=True, kw_only=True):
-    """Notifications about runs. Jobs name the recipients."""
-
-    allowed_networks: Annotated[
-        tuple[str, ...],
-        string_setting(
-            "Networks to which webhooks may be sent although they are loopback, link-local or "
-            "otherwise special, like `127.0.0.0/8`.",
-            parsers.read_network,
-        ),
-    ] = ()
-    use_proxy: Annotated[
-        bool,
-        Meta(
-            description="Whether webhooks follow `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`. The "
-            "proxy resolves their names, so it has to deny special addresses itself."
-        ),
-    ] = False
-    signing_secret: Annotated[
-        str,
-        secret_setting(
-            "Secret that signs webhooks by standardwebhooks.com: `whsec_` and base64, or another "
-            "text. Empty: no signature."
-        ),
-    ] = ""
-    mail_server: Annotated[
-        str,
-        string_setting(
-            "Server for mail: `smtps://HOST` with TLS, or `smtp://HOST` with STARTTLS. Empty: no "
-            "mail is sent.",
-            parsers.read_mail_server,
-        ),
-    ] = ""
-    mail_username: Annotated[str, string_setting("User on the mail server.", parsers.read_name)] = (
-        ""
-    )
-    mail_password: Annotated[
-        str, secret_setting("Password of `jobs.notifications.mail_username`.")
-    ] = ""
-    mail_sender: Annotated[
-        str, string_setting("Mail address of the sender.", parsers.read_name, min_length=1)
-    ] = "decube@localhost"
+class JobNotificationSettings(NotificationSettings, frozen=True, kw_only=True):
+    """The earlier name of `notifications`. A key counts unless it is set there."""
 
 
 class VaultSettings(Section, frozen=True, kw_only=True):
@@ -212,6 +172,6 @@ class JobsSettings(Section, frozen=True, kw_only=True):
             min_length=1,
         ),
     ] = "https://decube.internal/oidc"
-    notifications: NotificationSettings = NotificationSettings()
+    notifications: JobNotificationSettings = JobNotificationSettings()
     vault: VaultSettings = VaultSettings()
     git: GitSettings = GitSettings()

@@ -7,6 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from decube.access.permissions import Permission
+from decube.daemon.problems.disks import find_disk_problems
 from decube.daemon.problems.etcd import find_etcd_problems
 from decube.keyring.secret_file import CONFIRM_HINT
 from decube.kit.clock import SystemClock
@@ -61,17 +62,26 @@ def server_problem_sources(
         return problems
 
     sources = [
-        ProblemSource(name="server", find=find_own, permission=_PERMISSION),
+        ProblemSource(name="server", find=find_own, permission=_PERMISSION, is_local=True),
+        ProblemSource(
+            name="disks",
+            find=partial(asyncio.to_thread, find_disk_problems, node.settings, data_directory),
+            permission=_PERMISSION,
+            is_local=True,
+        ),
         ProblemSource(
             name="certificates",
             find=partial(asyncio.to_thread, _inspect_certificates, node.settings, data_directory),
             permission=_PERMISSION,
             interval_s=_CERTIFICATES_INTERVAL_S,
+            is_local=True,
         ),
     ]
     if node.settings.store.backend == "etcd" and timeline is not None:
         find = partial(find_etcd_problems, node, store, timeline)
-        sources.append(ProblemSource(name="store", find=find, permission=_PERMISSION))
+        sources.append(
+            ProblemSource(name="store", find=find, permission=_PERMISSION, is_local=True)
+        )
     return sources
 
 

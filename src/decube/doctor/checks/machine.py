@@ -14,6 +14,7 @@ from decube.agent.preflight import check_host_for_bundled_containerd, check_runt
 from decube.config.warnings import collect_config_warnings
 from decube.containers.containerd_paths import listener_pid, locate_containerd
 from decube.containers.managed_containerd import cni_plugin_directories
+from decube.daemon.problems.disks import DISK_ERROR_BYTES, DISK_WARNING_BYTES
 from decube.doctor.checks.network import server_urls
 from decube.doctor.findings import Check, Result, ok_unless
 from decube.installation import systemd
@@ -38,7 +39,6 @@ if TYPE_CHECKING:
     from decube.doctor.target import Target
 
 _MIB, _GIB = 1 << 20, 1 << 30
-_DISK_ERROR_BYTES, _DISK_WARNING_BYTES = 256 * _MIB, 2 * _GIB
 _MEMORY_ERROR_BYTES, _MEMORY_WARNING_BYTES = 100 * _MIB, 256 * _MIB
 _SKEW_WARNING_S, _SKEW_ERROR_S = 5, 60
 _TIME_ERROR: Final = 5
@@ -104,7 +104,7 @@ def check_disks(target: Target) -> Iterator[Result]:
         if target.agent_data is not None and has_disk_pressure(directory):
             yield Result("error", f"{message}: a node evicts pods at this level", remedy)
         else:
-            severity = _severity_below(free, _DISK_WARNING_BYTES, _DISK_ERROR_BYTES)
+            severity = _severity_below(free, DISK_WARNING_BYTES, DISK_ERROR_BYTES)
             yield Result(severity, message, remedy if severity != "ok" else "")
 
 

@@ -20,13 +20,13 @@ from decube.jobs.definitions.artifacts import (
     validate_runtime,
 )
 from decube.jobs.definitions.secret_references import validate_source
-from decube.jobs.definitions.webhook_urls import parse_webhook_url
 from decube.jobs.namespaces import validate_qualified
 from decube.jobs.types import PRIORITY_MAX, Job, JobSpec, Notification, Parameter
 from decube.kit.errors import Invalid
 from decube.model.job_names import validate_job_name
 from decube.model.labels import validate_labels
 from decube.model.names import Name, quoted
+from decube.notifications.addresses import MAIL_ADDRESS, parse_webhook_url
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -61,7 +61,6 @@ _VARIABLE_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 RECEIVERS_MAX: Final = 10
 """Bounds the size of the transaction that finishes a run."""
 _NOTIFY: Final = "notify"
-_MAIL_ADDRESS: Final = re.compile(r"[A-Za-z0-9!#$%&'*+/=?^_`{|}~.-]{1,64}@[A-Za-z0-9.-]{1,253}")
 
 
 def may_run(job: Job, user: User) -> bool:
@@ -281,7 +280,7 @@ def validate_receivers(receivers: Sequence[Notification], secrets: Sequence[str]
         raise Invalid(f"{_NOTIFY} has more than {RECEIVERS_MAX} receivers", field=_NOTIFY)
     for receiver in receivers:
         if receiver.type == "mail":
-            if receiver.secret or not _MAIL_ADDRESS.fullmatch(receiver.to):
+            if receiver.secret or not MAIL_ADDRESS.fullmatch(receiver.to):
                 problem = "is not a mail address like ops@example.com"
                 raise Invalid(f"{_NOTIFY}: to {quoted(receiver.to)} {problem}", field=_NOTIFY)
         elif bool(receiver.to) == bool(receiver.secret):

@@ -3,24 +3,24 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from ipaddress import ip_network
 from typing import TYPE_CHECKING
 
-from decube.jobs.definitions.webhook_urls import parse_webhook_url
-from decube.jobs.notifications.mail import MailServer
 from decube.jobs.notifications.messages import mail_message, slack_body, webhook_body
-from decube.jobs.notifications.webhooks import DIRECT, THROUGH_PROXY, WebhookClient
-from decube.jobs.webhook_signatures import signature_headers
 from decube.kit.errors import Invalid
+from decube.notifications.addresses import parse_webhook_url
+from decube.notifications.clients import mail_server_of, webhook_client_of
+from decube.notifications.webhook_signatures import signature_headers
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from datetime import datetime
 
-    from decube.config.sections.jobs import NotificationSettings
+    from decube.config.sections.notifications import NotificationSettings
     from decube.jobs.notifications.events import AwaitedApproval
     from decube.jobs.runs.types import Run
     from decube.jobs.types import Notification
+    from decube.notifications.mail import MailServer
+    from decube.notifications.webhooks import WebhookClient
 
     SecretOf = Callable[[str, str], Awaitable[str]]
 
@@ -75,19 +75,11 @@ class NotificationDelivery:
 
 
 def delivery_of(settings: NotificationSettings, secret_of: SecretOf) -> NotificationDelivery:
-    """Create the delivery from the settings in `jobs.notifications`."""
-    mail_server = None
-    if settings.mail_server:
-        mail_server = MailServer(
-            url=settings.mail_server,
-            username=settings.mail_username,
-            password=settings.mail_password,
-        )
-    allowed = [ip_network(network) for network in settings.allowed_networks]
+    """Create the delivery from the settings in `notifications`."""
     return NotificationDelivery(
-        poster=WebhookClient(allowed, THROUGH_PROXY if settings.use_proxy else DIRECT),
+        poster=webhook_client_of(settings),
         secret_of=secret_of,
         signing_secret=settings.signing_secret,
-        mail_server=mail_server,
+        mail_server=mail_server_of(settings),
         mail_sender=settings.mail_sender,
     )

@@ -1,34 +1,22 @@
-"""Renders the webhook, Slack and mail messages for a finished or lost run, or an approval.
-
-No I/O. User-controlled strings are escaped: they cannot inject a mail header, mention a channel, or
-become a link.
-"""
+"""Renders the webhook, Slack and mail messages for a finished or lost run, or an approval."""
 
 from __future__ import annotations
 
-import re
-from email.message import EmailMessage
-from email.policy import default
-from email.utils import format_datetime, parseaddr
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from decube.jobs.notifications.events import event_time
 from decube.jobs.runs.states import is_kept_as_lost
+from decube.notifications.formats import Text, build_mail, chat_body, format_lines
 
 if TYPE_CHECKING:
+    from email.message import EmailMessage
+
     from decube.jobs.notifications.events import AwaitedApproval
     from decube.jobs.runs.types import Run
 
 _REASON_LENGTH_MAX: Final = 1000
-_DOMAIN: Final = re.compile(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)*")
-_MAIL_POLICY: Final = default.clone(cte_type="7bit")
-"""Encodes text that is not ASCII, which a mail server need not accept."""
-_SLACK_ESCAPES: Final = str.maketrans(
-    # Slack's own characters, and a mark that keeps compatible servers from mentioning somebody.
-    {"&": "&amp;", "<": "&lt;", ">": "&gt;", "@": "@\N{ZERO WIDTH SPACE}"}
-)
 
 
 class WebhookPayload(msgspec.Struct, frozen=True, kw_only=True):
@@ -105,8 +93,7 @@ def webhook_body(run: Run, awaited: AwaitedApproval | None = None) -> bytes:
 
 def slack_body(run: Run, awaited: AwaitedApproval | None = None) -> bytes:
     """Return the JSON body for an incoming webhook of Slack, Mattermost and compatibles."""
-    text = "\n".join(_title_and_details(run, awaited)).translate(_SLACK_ESCAPES)
-    return msgspec.json.encode({"text": text, "mrkdwn": False})
+    return chat_body(_title_and_details(run, awaited))
 
 
 def mail_message(
@@ -116,22 +103,13 @@ def mail_message(
 
     Retries have the same `Message-ID` and `Date`, so that mail programs drop a duplicate.
     """
-    domain = parseaddr(sender)[1].rpartition("@")[2]
-    mail = EmailMessage(_MAIL_POLICY)
-    title, details = _title_and_details(run, awaited)
-    mail["Date"] = format_datetime(event_time(run, awaited))
-    mail["Message-ID"] = f"<{message_id}@{domain if _DOMAIN.fullmatch(domain) else 'localhost'}>"
-    mail["Subject"] = _in_one_line(title)
-    mail["From"] = sender
-    mail["To"] = receiver
-    mail["Auto-Submitted"] = "auto-generated"
-    mail.set_content(f"{details}\n")
-    return mail
+    text = _title_and_details(run, awaited)
+    return build_mail(text, sender, receiver, message_id, event_time(run, awaited))
 
 
-def _title_and_details(run: Run, awaited: AwaitedApproval | None) -> tuple[str, str]:
+def _title_and_details(run: Run, awaited: AwaitedApproval | None) -> Text:
     if awaited is None:
-        return _format_title(run), _format_run_details(run)
+        return Text(_format_title(run), _format_run_details(run))
     lines = {
         "Run": run.metadata.name,
         "User": run.spec.user,
@@ -139,7 +117,7 @@ def _title_and_details(run: Run, awaited: AwaitedApproval | None) -> tuple[str, 
         "Groups": ", ".join(awaited.approval.groups),
         "Approve": f"decube jobs approve {run.metadata.name} {awaited.step}",
     }
-    return f"{run.spec.job}: step {awaited.step} awaits approval", _format_lines(lines)
+    return Text(f"{run.spec.job}: step {awaited.step} awaits approval", format_lines(lines))
 
 
 def _format_title(run: Run) -> str:
@@ -163,12 +141,4 @@ def _format_run_details(run: Run) -> str:
     if not status.finished_at:
         lines["Next"] = "the job may still be running, and the run waits for its executor"
         lines["Cancel"] = f"decube jobs cancel {run.metadata.name}"
-    return _format_lines(lines)
-
-
-def _format_lines(lines: dict[str, str]) -> str:
-    return "\n".join(f"{name}: {_in_one_line(text)}" for name, text in lines.items() if text)
-
-
-def _in_one_line(text: str) -> str:
-    return "".join(char if char.isprintable() else " " for char in text)
+    return format_lines(lines)

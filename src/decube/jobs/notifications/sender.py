@@ -17,13 +17,13 @@ from urllib.parse import urlsplit
 import msgspec
 import structlog
 
-from decube.jobs.notifications.errors import ReceiverUnavailable
 from decube.jobs.notifications.events import awaited_approval, event_time
 from decube.jobs.notifications.failures import DeliveryFailure, failure_key
 from decube.jobs.runs.outbox import OUTBOX_KEYS, loss_id, parse_outbox_key, receivers_of
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Corrupt, DecubeError, Denied, Invalid, NotFound
+from decube.notifications.errors import ReceiverUnavailable
 from decube.objects.cache import Cache
 from decube.reconcile.leader import LeaderController
 from decube.store.types import Delete, KeyRange, KeyValue, Put, Txn
@@ -31,7 +31,7 @@ from decube.store.types import Delete, KeyRange, KeyValue, Put, Txn
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from decube.config.sections.jobs import NotificationSettings
+    from decube.config.sections.notifications import NotificationSettings
     from decube.jobs.notifications.delivery import NotificationDelivery, SecretOf
     from decube.jobs.notifications.events import AwaitedApproval
     from decube.jobs.runs.outbox import OutboxItem

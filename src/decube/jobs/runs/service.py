@@ -15,7 +15,6 @@ from decube.jobs.definitions.steps import (
     parameter_types_of,
 )
 from decube.jobs.definitions.validation import RECEIVERS_MAX
-from decube.jobs.definitions.webhook_urls import parse_webhook_url
 from decube.jobs.namespaces import namespace_of
 from decube.jobs.runs.dispatch.matching import required_features
 from decube.jobs.runs.ids import RunIdGenerator
@@ -29,6 +28,7 @@ from decube.kit.errors import Conflict, Corrupt, Invalid, NotFound, require
 from decube.kit.tasks import cooperative_batches
 from decube.model.metadata import ObjectMeta, ResourceVersion
 from decube.model.timestamps import rfc3339
+from decube.notifications.addresses import parse_webhook_url
 from decube.objects.codec import stamped
 from decube.objects.objects import NO_COMPANIONS, Companions
 from decube.store.types import KeyRange, Put, RangeRequest, RangeResult, Txn, TxnResult, is_absent

@@ -14,11 +14,11 @@ import shutil
 from ipaddress import ip_network
 from typing import TYPE_CHECKING, Final
 
-from decube.jobs.notifications.webhooks import numeric_addresses, resolve
 from decube.kit.crypto.trust import system_ca_file
 from decube.kit.errors import Denied, Unavailable
 from decube.kit.net.denied_addresses import denial_reason, read_address
 from decube.kit.net.proxies import proxy_url_for
+from decube.notifications.webhooks import numeric_addresses, resolve
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

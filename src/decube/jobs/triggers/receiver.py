@@ -29,11 +29,15 @@ from decube.jobs.triggers.types import (
     decode_record,
     delivery_key,
 )
-from decube.jobs.webhook_signatures import OutdatedSignature, verify_github, verify_standard
 from decube.kit.errors import Conflict, DecubeError, Invalid, NotFound, Unauthenticated
 from decube.kit.offload import estimate_json_cost, offload
 from decube.model.names import Namespace, quoted
 from decube.model.timestamps import rfc3339
+from decube.notifications.webhook_signatures import (
+    OutdatedSignature,
+    verify_github,
+    verify_standard,
+)
 from decube.objects.objects import Companions
 from decube.store.types import KeyRange, Put, RangeRequest, Txn, is_absent
 

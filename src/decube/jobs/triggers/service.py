@@ -29,11 +29,11 @@ from decube.jobs.triggers.types import (
     revocation_key,
 )
 from decube.jobs.types import MachineChoice
-from decube.jobs.webhook_signatures import SECRET_PREFIX, decode_secret
 from decube.kit.errors import Conflict, Corrupt, DecubeError, Denied, Invalid, NotFound
 from decube.model.metadata import ObjectMeta
 from decube.model.names import quoted
 from decube.model.timestamps import rfc3339
+from decube.notifications.webhook_signatures import SECRET_PREFIX, decode_secret
 from decube.objects.objects import Companions
 from decube.store.types import Put, Txn
 

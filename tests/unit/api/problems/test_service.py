@@ -10,11 +10,11 @@ import pytest
 from decube.access.guard import OpenGuard
 from decube.access.permissions import Permission
 from decube.access.users import ANONYMOUS, OWNER, User
-from decube.api.problems.evaluation import WAIT_S
 from decube.api.problems.service import LIMIT_MAX, PER_USER_EVALUATIONS_MAX, ProblemQuery, Problems
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Invalid, Unavailable
 from decube.model.problems import Problem
+from decube.serving.problem_evaluation import WAIT_S
 from decube.serving.problem_source import PerUserProblemSource, ProblemSource
 
 ALL = ProblemQuery()

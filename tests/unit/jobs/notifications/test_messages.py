@@ -11,7 +11,7 @@ from tests.unit.jobs.notifications.runs import REASON, ended_run
 
 from decube.jobs.notifications.events import awaited_approval
 from decube.jobs.notifications.messages import mail_message, slack_body, webhook_body
-from decube.jobs.webhook_signatures import signature_headers
+from decube.notifications.webhook_signatures import signature_headers
 
 
 def test_a_webhook_has_the_fields_of_proctor_and_the_whole_result() -> None:

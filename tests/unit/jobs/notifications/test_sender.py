@@ -18,25 +18,25 @@ from tests.support.waiting import WAIT_S_MAX, wait_until_asleep
 from tests.unit.jobs.notifications.runs import ended_run
 
 from decube.jobs.notifications.delivery import NotificationDelivery
-from decube.jobs.notifications.errors import ReceiverUnavailable
 from decube.jobs.notifications.failures import delete_expired_failures, list_failures
 from decube.jobs.notifications.sender import DESTINATION_BACKOFF, NotificationSender
-from decube.jobs.notifications.webhooks import WebhookClient
 from decube.jobs.runs.outbox import OUTBOX_KEYS, approval_writes, outbox_writes
 from decube.jobs.runs.states import apply_executor_lost, apply_executor_shutdown, assign, resume
 from decube.jobs.runs.storage import RunStorage, RunUpdate
 from decube.jobs.types import Notification, Task
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Denied, Unavailable
+from decube.notifications.errors import ReceiverUnavailable
+from decube.notifications.webhooks import WebhookClient
 from decube.objects.codec import UnreadableRows
 from decube.store.types import RangeRequest, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Mapping
 
-    from decube.jobs.definitions.webhook_urls import WebhookUrl
     from decube.jobs.runs.types import Run
     from decube.kit.errors import DecubeError
+    from decube.notifications.addresses import WebhookUrl
     from decube.store.protocol import Store
 
 

@@ -32,12 +32,12 @@ from decube.jobs.triggers.service import (
 )
 from decube.jobs.triggers.types import DELIVERIES_PREFIX, TRIGGERS, PayloadCondition
 from decube.jobs.types import EnvVars, JobSpec, Parameter, Step
-from decube.jobs.webhook_signatures import signature_headers
 from decube.keyring.values import list_encrypted_values
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Denied, Invalid, Unauthenticated
 from decube.kit.ids import RandomIds
 from decube.model.recovery import RecoveryPlan, Rollback
+from decube.notifications.webhook_signatures import signature_headers
 from decube.objects.codec import UnreadableRows
 from decube.objects.objects import Objects
 from decube.store.types import KeyRange, RangeRequest

@@ -23,6 +23,7 @@ const RESOURCES = {
 };
 /** Likewise for the views that need a cluster-wide role. */
 const CLUSTER_RESOURCES = {
+  "#/alerts": "alerts",
   "#/executors": "executors",
   "#/keys": "keys",
   "#/leases": "leases",

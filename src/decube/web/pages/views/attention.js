@@ -20,6 +20,7 @@ import { Age } from "../show/time.js";
 const SHOWN_MAX = 10;
 /** The views of DeCube's own resources. Certificates and the server itself have none. */
 const VIEWS = {
+  alertreceivers: "alerts",
   clusters: "clusters",
   jobsources: "jobs",
   keys: "keys",

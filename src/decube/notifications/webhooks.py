@@ -22,7 +22,6 @@ from urllib.parse import urlsplit
 from aiodns import DNSResolver
 from aiodns.error import DNSError
 
-from decube.jobs.notifications.errors import ReceiverUnavailable
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import Denied, Unavailable, system_reason
 from decube.kit.http.messages import is_success
@@ -30,12 +29,13 @@ from decube.kit.http.outgoing import Dialer, OutgoingResponse, send_request
 from decube.kit.net.denied_addresses import denial_reason, read_address
 from decube.kit.net.proxies import proxy_url_for
 from decube.model.names import quoted
+from decube.notifications.errors import ReceiverUnavailable
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from decube.jobs.definitions.webhook_urls import WebhookUrl
     from decube.kit.net.denied_addresses import AnyNetwork
+    from decube.notifications.addresses import WebhookUrl
 
 TIMEOUT_S: Final = 15.0
 _REDIRECTS: Final = range(300, 400)
@@ -134,7 +134,7 @@ class WebhookClient:
     def _hint(self, url: WebhookUrl) -> str:
         if self._dialer.environment or not proxy_url_for(url.origin, os.environ):
             return ""
-        return "; jobs.notifications.use_proxy sends it through this machine's proxy"
+        return "; notifications.use_proxy sends it through this machine's proxy"
 
 
 def numeric_addresses(host: str) -> list[str]:
@@ -149,7 +149,7 @@ def numeric_addresses(host: str) -> list[str]:
 def _denied_error(url: WebhookUrl, blocked: Sequence[str]) -> Denied:
     return Denied(
         f"nothing is sent to {url.host}: {', '.join(blocked)}; "
-        "jobs.notifications.allowed_networks permits it"
+        "the setting notifications.allowed_networks permits it"
     )
 
 

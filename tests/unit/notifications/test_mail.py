@@ -10,10 +10,10 @@ from tests.support.access.certificates import TestCa
 from tests.support.network.smtp import mail_server
 from tests.unit.jobs.notifications.runs import ended_run
 
-from decube.jobs.notifications.errors import ReceiverUnavailable
-from decube.jobs.notifications.mail import MailServer
 from decube.jobs.notifications.messages import mail_message
 from decube.kit.errors import Invalid, Unavailable
+from decube.notifications.errors import ReceiverUnavailable
+from decube.notifications.mail import MailServer
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -15,10 +15,10 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
-from decube.jobs.notifications.errors import ReceiverUnavailable
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import Invalid, Unavailable, system_reason
 from decube.kit.net.addresses import Address
+from decube.notifications.errors import ReceiverUnavailable
 
 if TYPE_CHECKING:
     from email.message import EmailMessage

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import pytest
 from tests.unit.jobs.notifications.receiver import ACCEPTED, receiver
 
-from decube.jobs.definitions.webhook_urls import parse_webhook_url
-from decube.jobs.notifications.errors import ReceiverUnavailable
-from decube.jobs.notifications.webhooks import WebhookClient, resolve
 from decube.kit.errors import Denied, Invalid, Unavailable
 from decube.kit.http.outgoing import Dialer
+from decube.notifications.addresses import parse_webhook_url
+from decube.notifications.errors import ReceiverUnavailable
+from decube.notifications.webhooks import WebhookClient, resolve
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -1,12 +1,14 @@
-"""Parses and validates the URLs to which notifications are posted."""
+"""Parses and validates the URLs and mail addresses to which notifications are sent."""
 
 from __future__ import annotations
 
+import re
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
 from decube.kit.errors import Invalid
 
+MAIL_ADDRESS: Final = re.compile(r"[A-Za-z0-9!#$%&'*+/=?^_`{|}~.-]{1,64}@[A-Za-z0-9.-]{1,253}")
 URL_LENGTH_MAX: Final = 2000
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 

@@ -8,8 +8,12 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from decube.jobs.webhook_signatures import signature_headers, verify_github, verify_standard
 from decube.kit.errors import Unauthenticated
+from decube.notifications.webhook_signatures import (
+    signature_headers,
+    verify_github,
+    verify_standard,
+)
 
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"  # noqa: S105 - the example
 BODY = b'{"test": 2432232314}'

@@ -1,0 +1,1 @@
+"""Sends the problems of a cluster to mail, chat and webhooks."""

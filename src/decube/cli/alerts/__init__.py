@@ -1,0 +1,1 @@
+"""`decube alerts`: receivers, silences and the list of alerts."""

@@ -1,0 +1,106 @@
+"""`decube alerts silences`: alerts that are not sent for some time."""
+
+import math
+from dataclasses import asdict, dataclass
+from typing import Annotated, Final
+from urllib.parse import quote
+
+from cyclopts import App, Parameter
+
+from decube.cli.options import ObjectOutput, Server, parse_timeout_option
+from decube.cli.parsing.values import parsed_by
+from decube.cli.terminal.output import format_pairs, print_line, print_list, print_object
+from decube.cli.terminal.table import Columns, print_table
+from decube.client.routes import ALERT_SILENCES
+from decube.kit.durations import Duration
+from decube.kit.errors import Invalid, NotFound
+
+_COLUMNS: Final = Columns(("ID", "MATCHES", "ENDS", "USER", "COMMENT"), required=3)
+_DURATION_DEFAULT: Final = Duration.of_seconds(2 * 3600)
+
+
+@Parameter(name="*", group="Root cause (with * and ?)")
+@dataclass(frozen=True, kw_only=True)
+class Match:
+    """The patterns of a silence."""
+
+    kind: Annotated[str, Parameter(help="Its kind, like Node.")] = ""
+    namespace: Annotated[str, Parameter(name=["--namespace", "-n"], help="Its namespace.")] = ""
+    name: Annotated[str, Parameter(help="Its name, or that of a run's job.")] = ""
+    reason: Annotated[str, Parameter(help="Its reason, like NodeLost.")] = ""
+
+
+app = App(name="silences", help="Hold back alerts for some time.", version_flags=[])
+
+
+@app.command
+def add(
+    *,
+    match: Match = Match(),
+    everything: Annotated[
+        bool, Parameter(name="--all", negative=(), help="Silence all alerts.")
+    ] = False,
+    duration: Annotated[
+        Duration,
+        parsed_by(parse_timeout_option),
+        Parameter(name="--for", help="How long it lasts."),
+    ] = _DURATION_DEFAULT,
+    comment: Annotated[str, Parameter(help="Why, for the other operators.")] = "",
+    server: Server = Server(),
+    output: ObjectOutput = "table",
+) -> None:
+    """Silence alerts. Those that still fire at the end are sent then.
+
+    For example:
+
+        decube alerts silences add --name worker-1 --for 4h --comment "new disk"
+        decube alerts silences add -n 'preview-*' --for 30d
+    """
+    if everything == (match != Match()):
+        raise Invalid(
+            "give either --all, or --kind, --namespace, --name or --reason", field="match"
+        )
+    seconds = math.ceil(duration.seconds)
+    body = {"match": asdict(match), "duration_seconds": seconds, "comment": comment}
+    silence = server.client().call("POST", ALERT_SILENCES, body=body)
+    if output != "table":
+        print_object(silence, output)
+    else:
+        print_line(f"silence/{silence['id']} added, until {silence['ends_at']}")
+
+
+@app.command(name="list")
+def list_silences(*, server: Server = Server(), output: ObjectOutput = "table") -> None:
+    """List the silences that have not ended.
+
+    For example:
+
+        decube alerts silences list
+    """
+    silences = server.client().call("GET", ALERT_SILENCES)["silences"]
+    if output != "table":
+        print_list("silences", silences, output)
+        return
+    rows = [
+        [
+            silence["id"],
+            format_pairs({name: text for name, text in silence["match"].items() if text}) or "all",
+            *(silence[field] for field in ("ends_at", "user", "comment")),
+        ]
+        for silence in silences
+    ]
+    print_table(_COLUMNS, rows)
+
+
+@app.command
+def remove(silence: Annotated[str, Parameter(name="ID")], /, *, server: Server = Server()) -> None:
+    """End a silence. Exit code 3 if it does not exist.
+
+    For example:
+
+        decube alerts silences remove 3f9a01c2
+    """
+    silence = silence.removeprefix("silence/")
+    if not server.client().call("DELETE", f"{ALERT_SILENCES}/{quote(silence, safe='')}")["deleted"]:
+        raise NotFound(f"the silence {silence} does not exist")
+    print_line(f"silence/{silence} removed")

@@ -1,0 +1,1 @@
+"""Sends mail and webhooks, for alerts and for the notifications of jobs."""

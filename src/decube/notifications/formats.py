@@ -1,0 +1,69 @@
+"""Builds mails and chat messages. No I/O.
+
+User-controlled strings are escaped: they cannot inject a mail header, mention a channel, or become
+a link.
+"""
+
+from __future__ import annotations
+
+import re
+from email.message import EmailMessage
+from email.policy import default
+from email.utils import format_datetime, parseaddr
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import msgspec
+
+if TYPE_CHECKING:
+    from datetime import datetime
+
+_DOMAIN: Final = re.compile(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)*")
+_MAIL_POLICY: Final = default.clone(cte_type="7bit")
+"""Encodes text that is not ASCII, which a mail server need not accept."""
+_SLACK_ESCAPES: Final = str.maketrans(
+    # Slack's own characters, and a mark that keeps compatible servers from mentioning somebody.
+    {"&": "&amp;", "<": "&lt;", ">": "&gt;", "@": "@\N{ZERO WIDTH SPACE}"}
+)
+
+
+class Text(NamedTuple):
+    """The words of a message."""
+
+    title: str
+    body: str
+
+
+def chat_body(text: Text) -> bytes:
+    """Return the JSON body for an incoming webhook of Slack, Mattermost and compatibles."""
+    return msgspec.json.encode({"text": "\n".join(text).translate(_SLACK_ESCAPES), "mrkdwn": False})
+
+
+def build_mail(
+    text: Text, sender: str, receiver: str, message_id: str, date: datetime
+) -> EmailMessage:
+    """Return a mail as in RFC 5322. Mail programs drop one whose `message_id` they know."""
+    mail = EmailMessage(_MAIL_POLICY)
+    mail["Date"] = format_datetime(date)
+    mail["Message-ID"] = mail_id(message_id, sender)
+    mail["Subject"] = in_one_line(text.title)
+    mail["From"] = sender
+    mail["To"] = receiver
+    mail["Auto-Submitted"] = "auto-generated"
+    mail.set_content(f"{text.body}\n")
+    return mail
+
+
+def mail_id(message_id: str, sender: str) -> str:
+    """Return an id in the form of the header `Message-ID`."""
+    domain = parseaddr(sender)[1].rpartition("@")[2]
+    return f"<{message_id}@{domain if _DOMAIN.fullmatch(domain) else 'localhost'}>"
+
+
+def format_lines(lines: dict[str, str]) -> str:
+    """Return a line `NAME: TEXT` for each text that is not empty."""
+    return "\n".join(f"{name}: {in_one_line(text)}" for name, text in lines.items() if text)
+
+
+def in_one_line(text: str) -> str:
+    """Replace line breaks and other control characters by spaces."""
+    return "".join(char if char.isprintable() else " " for char in text)

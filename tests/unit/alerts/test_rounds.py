@@ -1,0 +1,167 @@
+"""From problems to messages: delays, root causes, silences and storms."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any
+
+from decube.alerts.grouping import index_problems
+from decube.alerts.messages import text_of
+from decube.alerts.routing import BURST, queue_messages
+from decube.alerts.storage import Rows, decode_ledger, encode_ledger
+from decube.alerts.tracking import ALERTS_MAX, AlertTracker, Observation
+from decube.alerts.types import Ledger, Sighting, Silence, SilenceRule, StoredReceiver
+from decube.kit.clock import ManualClock
+from decube.model.problems import Problem
+
+if TYPE_CHECKING:
+    from decube.alerts.types import Message
+
+
+def problem(subject: str, reason: str = "Broken", server: str = "", **given: str) -> Sighting:
+    kind, path = subject.split(" ")
+    namespace, _, name = path.rpartition("/")
+    group = "" if kind in ("Node", "Pod", "Deployment", "Service") else None
+    fields: Any = {"severity": "error", "message": "fails", "namespace": namespace, **given}
+    found = Problem(kind=kind, resource="", name=name, group=group, reason=reason, **fields)
+    return Sighting(found, server)
+
+
+NODE = problem("Node a", "NodeLost")
+WEB = problem("Deployment shop/web", cause="Pod shop/web-1")
+
+
+class Cluster:
+    """A leader with a round each minute, a delay of three, and one receiver."""
+
+    def __init__(self, **receiver: Any) -> None:  # noqa: ANN401 - its fields
+        self.clock, self.ledger = ManualClock(), Ledger(id="ledger")
+        ops = StoredReceiver(name="ops", type="mail", target="", uid="", encrypted="", **receiver)
+        self.rows = Rows(receivers={"ops": ops})
+        self.tracker = AlertTracker(180, self.clock)
+        self.sent: list[Message] = []
+        self.is_delivering = True
+
+    def fail_over(self) -> None:
+        ledger = decode_ledger(encode_ledger(self.ledger))
+        assert ledger is not None
+        self.ledger, self.tracker = ledger, AlertTracker(180, self.clock)
+
+    async def check(self, minutes: int, *seen: Sighting, is_known: bool = True) -> list[str]:
+        """Return the titles of the messages while some problems last."""
+        before = len(self.sent)
+        for _ in range(minutes):
+            uncertain = () if is_known else tuple(self.ledger.alerts)
+            self.tracker.update(self.ledger, Observation(index_problems(seen), uncertain))
+            queue_messages(self.ledger, self.rows, self.clock.now())
+            if self.is_delivering:
+                self.sent += self.ledger.outboxes["ops"].messages
+                self.ledger.outboxes["ops"].messages.clear()
+            await self.clock.advance(60)
+        titles = (text_of(message).title.split(" ", 1)[1] for message in self.sent[before:])
+        return [": ".join(title.split(": ")[:2]) for title in titles]
+
+
+async def test_short_and_flapping_problems_send_nothing() -> None:
+    cluster = Cluster()
+    for _ in range(3):
+        assert await cluster.check(3, WEB) == await cluster.check(1) == []
+
+
+async def test_an_alert_is_sent_once_also_with_gaps_and_across_a_failover() -> None:
+    cluster = Cluster()
+    assert await cluster.check(4, WEB) == ["Error: Deployment shop/web"]
+    cluster.fail_over()
+    assert await cluster.check(3) == await cluster.check(5, WEB) == []
+    assert await cluster.check(10, is_known=False) == []
+    assert await cluster.check(4) == ["Resolved: Deployment shop/web"]
+
+
+async def test_two_leaders_with_the_same_ledger_use_the_same_ids_and_a_relapse_others() -> None:
+    first, second = Cluster(), Cluster()
+    await second.check(2)
+    for cluster in (first, second):
+        await cluster.check(4, WEB)
+    assert first.sent[0].id == second.sent[0].id
+    await first.check(4)
+    await first.check(4, WEB)
+    assert await first.check(6) == [], "it must stay away for longer"
+    await first.check(1)
+    assert len({message.id for message in first.sent}) == 4
+
+
+async def test_a_lost_machine_stands_for_all_that_follows_from_it() -> None:
+    cluster = Cluster()
+    machine = (
+        NODE,
+        problem("Server a", "ServerLost"),
+        problem("EtcdCluster abc", "MemberDown", cause="Server a"),
+    )
+    on_node = problem("Deployment shop/web", cause="Node a")
+    assert await cluster.check(4, on_node, *machine) == ["Error: Server a"]
+    assert cluster.sent[0].alerts[0].affected_count == 3
+    stuck = problem("Pod shop/web-0", "Terminating", cause="Node a")
+    assert await cluster.check(5, WEB, stuck, *machine) == []
+    assert await cluster.check(8, WEB) == ["Resolved: Server a", "Error: Deployment shop/web"]
+
+
+async def test_a_broken_workload_does_not_hide_the_loss_of_its_node() -> None:
+    cluster = Cluster()
+    service = problem("Service shop/web", cause="Pod shop/web-1")
+    assert await cluster.check(4, WEB, service) == ["Error: Deployment shop/web"]
+    on_node = problem("Deployment shop/web", cause="Node a")
+    assert await cluster.check(4, NODE, on_node) == ["Error: Node a"]
+
+
+async def test_a_full_disk_stands_for_its_effects_and_is_sent_again_as_an_error() -> None:
+    cluster = Cluster()
+    pressure = problem("Node a", "DiskPressure", severity="warning")
+    nearly = problem("Server a", "DiskFull", "a", severity="warning")
+    assert await cluster.check(4, nearly, pressure) == ["Warning: Server a"]
+    effects = (
+        problem("Server a", "Unhealthy", "a"),
+        problem("Snapshot x", "BackupFailed", "a", message="No space left on device"),
+    )
+    assert await cluster.check(5, problem("Server a", "DiskFull", "a"), *effects) == [
+        "Error: Server a"
+    ]
+    assert await cluster.check(4, nearly) == []
+
+
+async def test_a_silence_holds_an_alert_back_until_it_ends() -> None:
+    cluster = Cluster()
+    end = cluster.clock.now() + timedelta(minutes=6)
+    cluster.rows.silences["s"] = Silence(id="s", match=SilenceRule(namespace="SH*"), ends_at=end)
+    assert await cluster.check(6, WEB, NODE) == ["Error: Node a"]
+    assert await cluster.check(1, WEB, NODE) == ["Error: Deployment shop/web"]
+
+
+async def test_a_receiver_gets_only_its_severity_and_namespaces() -> None:
+    warning = problem("Service shop/db", severity="warning")
+    cluster = Cluster(severity="error", namespaces=("shop",))
+    assert await cluster.check(4, WEB, NODE, warning) == ["Error: Deployment shop/web"]
+
+
+async def test_a_receiver_that_was_down_learns_what_happened_in_order() -> None:
+    cluster = Cluster()
+    cluster.is_delivering = False
+    await cluster.check(4, NODE)
+    await cluster.check(4)
+    cluster.is_delivering = True
+    assert await cluster.check(1) == ["Error: Node a", "Resolved: Node a"]
+
+
+async def test_a_storm_is_one_message_and_leaves_room_for_nodes() -> None:
+    cluster = Cluster()
+    storm = [problem(f"Pod shop/{number}") for number in range(300)]
+    assert await cluster.check(4, *storm) == [f"{ALERTS_MAX + 1} alerts firing"]
+    assert "200 more wait" in text_of(cluster.sent[0]).body
+    assert await cluster.check(4, *storm, NODE) == ["Error: Node a"]
+
+
+async def test_a_stream_of_new_problems_is_limited_and_none_is_lost() -> None:
+    cluster, pods = Cluster(), [problem(f"Pod shop/{number}") for number in range(30)]
+    for count in range(40):
+        await cluster.check(1, *pods[:count])
+    assert len(cluster.sent) <= BURST + 40 / 5
+    assert sum(message.firing for message in cluster.sent) == 30
