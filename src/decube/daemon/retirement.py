@@ -11,11 +11,12 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.access.retired_machines import MACHINE_USER_PREFIXES, raise_generation, read_generation
+from decube.alerts.storage import SERVERS
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import NotFound, Unavailable
 from decube.model.joining import Retirement
 from decube.objects.kind import ROOT
-from decube.store.types import KeyRange, RangeRequest
+from decube.store.types import Delete, KeyRange, RangeRequest, Txn
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -78,6 +79,8 @@ class MachineRemover:
         """Remove a machine from etcd and from the list of servers, if it is a server."""
         if self._node.servers is not None:
             await self._node.servers.remove(name, dry_run=False)
+        # Alerts would take a report without its server for a lost one.
+        await self._store.txn(Txn(success=(Delete(KeyRange(SERVERS + name.encode())),)))
 
     async def _tokens_of(self, name: str) -> list[Token]:
         return await list_tokens(self._access, [prefix + name for prefix in MACHINE_USER_PREFIXES])
