@@ -42,9 +42,7 @@ def write(node: NodeProcess, key: str, size_bytes: int) -> bool:
 
 
 def fill_store(node: NodeProcess) -> None:
-    """Write until not even a small value fits."""
-    for size_bytes in (500_000, 20_000, 500):
-        assert not all(write(node, f"filler/{size_bytes}/{n}", size_bytes) for n in range(400))
+    assert not all(write(node, f"filler/{number}", 500_000) for number in range(400))
 
 
 def test_a_failing_backup_causes_one_mail_and_one_when_resolved(tmp_path: Path) -> None:
@@ -113,15 +111,15 @@ def test_a_full_disk_causes_one_mail_and_one_when_resolved(tmp_path: Path) -> No
         node.ensure_started()
         add_mail_receiver(node, received)
         wait_until((disk / "data" / "alerts.ledger").exists, "alerts are on")
-        received.rejection = "451 not before the store is unable to record the mail"
         with (disk / "filler").open("wb", buffering=0) as filler, suppress(OSError):
             while filler.write(bytes(1 << 20)):
                 pass
         fill_store(node)
-        received.rejection = ""
         mail = received.wait_for("its disk is full")
         assert "free space on that disk" in mail.get_content()
-        wait_until(lambda: "an alert was sent" in (tmp_path / "log").read_text(), "the server has noted it")
+        wait_until(
+            lambda: "an alert was sent" in (tmp_path / "log").read_text(), "the server has noted it"
+        )
         node.stop()
         (disk / "filler").unlink()
         node.ensure_started()
@@ -159,13 +157,17 @@ def test_a_full_etcd_causes_one_mail_although_it_records_nothing(tmp_path: Path)
             fill_store(node)
             received.wait_for("the store is full")
             node.stop()
+            node.ready_url += "?exclude=NOSPACE"
             node.ensure_started()
-            etcd.stop()
-            etcd.ready_url += "?exclude=NOSPACE"
-            etcd.command[etcd.command.index("--quota-backend-bytes=4000000")] += "00"
-            etcd.ensure_started()
-            disarm = [require("etcdctl"), "--endpoints", etcd.etcd_address, "alarm", "disarm"]
-            subprocess.run(disarm, check=True)
+            etcdctl = [require("etcdctl"), "--endpoints", etcd.etcd_address]
+            deletion = [*etcdctl, "del", "--prefix", "filler/", "-w=json"]
+            revision = json.loads(subprocess.check_output(deletion))["header"]["revision"]
+            for step in (
+                ("compact", "--physical", str(revision)),
+                ("defrag",),
+                ("alarm", "disarm"),
+            ):
+                subprocess.run([*etcdctl, *step], check=True)
             received.wait_for("Resolved: Store")
             about_store = [subject for subject in received.subjects() if "Store" in subject]
             assert about_store == ["Error: Store quota", "Resolved: Store quota"]

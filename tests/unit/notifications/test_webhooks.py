@@ -78,7 +78,7 @@ async def test_a_proxy_is_asked_only_for_hosts_that_pass_the_check() -> None:
 async def test_loopback_needs_the_setting() -> None:
     async with receiver(ACCEPTED) as (url, received):
         with pytest.raises(
-            Denied, match=r"127.0.0.1 is a loopback address; jobs.notifications.allowed_networks"
+            Denied, match=r"127.0.0.1 is a loopback address; the setting notifications.allowed_"
         ):
             await WebhookClient().post(parse_webhook_url(url, "to"), {}, b"{}")
         assert received == []

@@ -22,7 +22,7 @@ GROUPS: Final = {
             *("access", "clusters", "executors", "jobs", "keys", "leases", "metrics", "nodeinfo"),
             *("replication", "runs", "schedules", "signedtokens", "snapshots", "tokens"),
             *("alarms", "compactions", "problems", "sharedsecrets", "triggers", "vaultsecrets"),
-            "jobsources",
+            *("alertreceivers", "alerts", "jobsources", "silences"),
         ),
         "decube",
     ),

@@ -8,7 +8,7 @@ from urllib.parse import quote
 from cyclopts import App, Parameter
 
 from decube.cli.options import ObjectOutput, Server, parse_timeout_option
-from decube.cli.parsing.values import parsed_by
+from decube.cli.parsing.values import ALLOW_EMPTY, parsed_by
 from decube.cli.terminal.output import format_pairs, print_line, print_list, print_object
 from decube.cli.terminal.table import Columns, print_table
 from decube.client.routes import ALERT_SILENCES
@@ -45,7 +45,7 @@ def add(
         parsed_by(parse_timeout_option),
         Parameter(name="--for", help="How long it lasts."),
     ] = _DURATION_DEFAULT,
-    comment: Annotated[str, Parameter(help="Why, for the other operators.")] = "",
+    comment: Annotated[str, Parameter(help="Why, for the other operators."), ALLOW_EMPTY] = "",
     server: Server = Server(),
     output: ObjectOutput = "table",
 ) -> None:

@@ -55,6 +55,8 @@ ACCEPTED = {
 NOT_IN_ALL_NAMESPACES = {
     "access grant --namespace",
     "access revoke --namespace",
+    "alerts receivers add --namespace",
+    "alerts silences add --namespace",
     "export --namespace",
     "migrate kubernetes --namespace",
     "migrate start --namespace",
