@@ -6,6 +6,7 @@ Kubernetes objects name their cause. The rules here add what no single source ca
     a full store    checks fail, nodes cannot report, schedules miss their times
     a lost server   its node, its etcd member, its replica
     a lost node     pods that find no other node
+    a failed backup volumes without a recent one
 """
 
 from __future__ import annotations
@@ -80,6 +81,8 @@ def _key_of(sighting: Sighting) -> str:
         return FULL_STORE
     if problem.kind == "Snapshot" and problem.reason in _OF_SNAPSHOTS:
         return "Snapshot"  # Each attempt has another name.
+    if problem.kind == "Backup":
+        return f"Backup/{problem.namespace}"  # It fails, and then it is overdue.
     if problem.kind == "Certificate":
         return f"Certificate/{sighting.server}/{problem.name}"
     key = f"{problem.kind}/{problem.namespace}/{problem.title or problem.name}/{problem.reason}"
@@ -118,6 +121,8 @@ class _Causes:
             return FULL_STORE
         if self._lost_node and problem.reason == "Unschedulable" and "taint" in problem.message:
             return self._lost_node
+        if problem.reason == "NoRecentBackup":
+            return f"Backup/{problem.namespace}"
         return self._by_cause.get(problem.cause, "")
 
     def _cause_on_machine(self, sighting: Sighting) -> str:

@@ -159,15 +159,12 @@ async def open_application(
             await listeners.use_issued_certificate(orchestrator)
     metrics.register(listeners.port_metrics)
     sources = server_problem_sources(node, store, backend, data_directory, gate.timeline)
-    alerts = _create_alerts_part(node, backend, dependencies)
-    parts += (alerts,)
+    parts += (alerts := _create_alerts_part(node, backend, dependencies),)
     if settings.api.rest.enabled:
-        web_sessions = WebSessions(SystemClock(), RandomIds())
-        parts += await web_parts(
-            node, backend, WebDependencies(store, metrics, access), web_sessions
-        )
+        sessions = WebSessions(SystemClock(), RandomIds())
+        parts += await web_parts(node, backend, WebDependencies(store, metrics, access), sessions)
         parts += (ProblemsPart(sources, parts, access),)
-        await listeners.open_rest(parts, metrics, access, mode, web_sessions)
+        await listeners.open_rest(parts, metrics, access, mode, sessions)
     if settings.api.grpc.enabled:
         await asyncio.to_thread(importlib.import_module, "decube.serving.grpc.server")
         await listeners.open_grpc(parts, metrics, access, mode)
