@@ -76,7 +76,8 @@ def is_expected(entry: Entry, principal: Principal, mode: Mode) -> bool:
         return has_role or (entry.api, entry.role) == ("grpc", "everybody")
     if principal.name.startswith("owner"):
         return True
-    return entry.rule == "open" or (entry.rule == "guarded" and (mode == "open" or has_role))
+    is_guarded = entry.rule in ("guarded", "private")
+    return entry.rule == "open" or (is_guarded and (mode == "open" or has_role))
 
 
 def check_rest_and_grpc(server: NodeProcess, principals: list[Principal], mode: Mode) -> None:
@@ -89,6 +90,8 @@ def check_rest_and_grpc(server: NodeProcess, principals: list[Principal], mode: 
                     method, path = entry.operation.split()
                     if path.startswith(OF_ORCHESTRATOR) and not isinstance(server, Orchestrator):
                         continue
+                    if (entry.rule, mode) == ("private", "open"):
+                        continue  # Its handler decides, which an invalid body does not reach.
                     is_admitted = rest.is_admitted(method, re.sub(r"{.*?}", NAME, path))
                     if is_admitted != is_expected(entry, principal, mode):
                         wrong.append((principal.name, entry.operation, is_admitted))

@@ -66,7 +66,7 @@ const objects = () => preload("objects", import("./views/objects.js"));
 
 /** The list view and the detail view, by the first segment of the path. */
 const VIEWS = {
-  alerts: [later(() => import("./views/alerts.js"), "Alerts")],
+  alerts: [later(() => import("./views/alerts/list.js"), "Alerts")],
   "": [Overview],
   applications: [later(() => import("./views/applications.js"), "Applications")],
   clusters: [Clusters],

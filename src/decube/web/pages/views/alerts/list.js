@@ -1,11 +1,11 @@
 // The alerts that fire or were just resolved, and the silences.
-import { call } from "../core/api.js";
-import { html } from "../core/html.js";
-import { Source, shared, useSource } from "../core/source.js";
-import { Heading, State, sentence, Waiting, withCommands } from "../show/basics.js";
-import { SmallTable } from "../show/small_table.js";
-import { visible } from "../show/text.js";
-import { Age } from "../show/time.js";
+import { call } from "../../core/api.js";
+import { html } from "../../core/html.js";
+import { Source, shared, useSource } from "../../core/source.js";
+import { Heading, State, sentence, Waiting, withCommands } from "../../show/basics.js";
+import { SmallTable } from "../../show/small_table.js";
+import { visible } from "../../show/text.js";
+import { Age } from "../../show/time.js";
 
 const POLL_MS = 5_000;
 
