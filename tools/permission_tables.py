@@ -34,6 +34,7 @@ from decube.config.settings import Settings
 from decube.daemon.api.part import NodePart
 from decube.daemon.maintenance.part import MaintenancePart
 from decube.daemon.peer_files.location_check import LocationCheck
+from decube.daemon.rotation.part import KeyRotationPart
 from decube.etcd_clusters.part import EtcdClustersPart
 from decube.jobs.part import JobsNeeds, jobs_parts
 from decube.kit.clock import SystemClock
@@ -79,6 +80,9 @@ COMMANDS: Final[Mapping[str, tuple[str, ...]]] = {
     "jobs secrets set": ("update jobs/secrets.decube",),
     "jobs secrets list": ("list jobs/secrets.decube",),
     "jobs secrets remove": ("delete jobs/secrets.decube",),
+    "keyring status": ("get keyring.decube",),
+    "keyring rotate": ("update keyring.decube", "get keyring.decube"),
+    "keyring finish": ("update keyring.decube", "get keyring.decube"),
     "jobs secrets rotate": ("update jobs/secrets.decube",),
     "jobs sources add": ("create jobsources.decube", "create jobs.decube"),
     "jobs sources list": ("list jobsources.decube",),
@@ -288,7 +292,10 @@ def parts(*, optional: bool = False) -> tuple[Part, ...]:
         LocalAccessPart(control, _NOTHING),
         *jobs,
         *(
-            [ConnectionDetailsPart(_NOTHING, "", Path(), _NOTHING, signs_rest=False)]
+            [
+                ConnectionDetailsPart(_NOTHING, _NOTHING, Path(), _NOTHING, signs_rest=False),
+                KeyRotationPart(_NOTHING),
+            ]
             if optional
             else []
         ),

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.client.join import (
     KUBERNETES_PORT,
     connect_with_token,
+    fetch_trusted_cas,
     parse_server_address,
     pinned_fingerprint,
 )
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import ClientConfig, read_client_certificate, read_cluster
 from decube.client.kubernetes.kubeconfig_file import kubeconfig
-from decube.client.servers import ca_fingerprint
+from decube.client.servers import split_cas
 from decube.kit.crypto.signing_request import create_signing_request
 from decube.kit.crypto.summary import summarize_certificate
 from decube.kit.errors import Conflict, Invalid
@@ -26,6 +28,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.client.destination import Destination
+    from decube.model.key_rotation import TrustedCas
 
 _CERTIFICATES_PATH: Final = "/decube/v1/node-certificates"
 REJOIN_HINT: Final = (
@@ -56,14 +59,18 @@ async def join_cluster(server: str, token: str, name: str, file: Path, now: date
     """
     fingerprint = pinned_fingerprint(token)
     existing = _read_kubeconfig(file) if await asyncio.to_thread(file.exists) else None
-    known = ca_fingerprint(existing.ca) if existing else ""
-    previous = existing.client if existing and known == fingerprint else None
+    known = {*split_cas(existing.ca), *_read_earlier_cas(file)} if existing else set()
+    previous = existing.client if existing and fingerprint in known else None
     if previous and _is_client_certificate_valid(previous, now):
         return
     server = server or (existing.server if existing else "")
     if not server:
         raise Invalid("--token needs the server: add --server HOST:6443", field="server")
     destination = parse_server_address(server)
+    if existing and not previous:
+        # A node that has missed a rotation of the CA proves with its old key which one it is.
+        cas = await fetch_trusted_cas(destination, token)
+        previous = existing.client if cas and known.intersection(cas.fingerprints) else None
     if (
         existing
         and not previous
@@ -95,6 +102,33 @@ async def renew_node_client_certificate(config: ClientConfig, name: str, file: P
     replaced = _read_kubeconfig(file)
     await _request_and_save_certificate(config, replaced.ca, name, file, None)
     _save_node_kubeconfig(previous_kubeconfig_path(file), replaced, name)
+
+
+async def adopt_cas(config: ClientConfig, name: str, file: Path, cas: TrustedCas) -> None:
+    """Save the CAs of a rotation's phase, and get a certificate of the new one. Repeatable."""
+    # The agent's command line may still have the token with which it joined.
+    write_private_file(_earlier_cas_path(file), "\n".join(cas.fingerprints).encode())
+    saved = _read_kubeconfig(file)
+    if is_issued_by(saved.client.certificate, cas.client_issuer):
+        _save_node_kubeconfig(file, saved._replace(ca=cas.bundle.encode()), name)
+    else:
+        await _request_and_save_certificate(config, cas.bundle.encode(), name, file, None)
+
+
+def is_issued_by(certificate: bytes, issuer: str) -> bool:
+    """Return whether an own certificate names a CA. The agent does without `cryptography`."""
+    return issuer.removeprefix("CN=").encode() in ssl.PEM_cert_to_DER_cert(certificate.decode())
+
+
+def _earlier_cas_path(file: Path) -> Path:
+    return file.with_name(f"{file.name}.authorities")
+
+
+def _read_earlier_cas(file: Path) -> list[str]:
+    try:
+        return _earlier_cas_path(file).read_text().split()
+    except (OSError, ValueError):
+        return []
 
 
 def previous_kubeconfig_path(file: Path) -> Path:

@@ -12,14 +12,21 @@ import structlog
 
 from decube.agent.bootstrap import (
     REJOIN_HINT,
+    adopt_cas,
     renew_node_client_certificate,
     roll_back_client_certificate,
 )
 from decube.agent.node_state.problems import NETWORK_DEGRADED, NodeProblemType
-from decube.client.kubernetes.kubeconfig import read_client_certificate
+from decube.client.kubernetes.kubeconfig import (
+    load_client_config,
+    read_client_certificate,
+    read_cluster,
+)
+from decube.client.servers import split_cas
 from decube.kit.crypto.pem import load_pem_pair
 from decube.kit.crypto.summary import summarize_certificate
-from decube.kit.errors import DecubeError, Unauthenticated
+from decube.kit.crypto.trust import ReplaceableContext
+from decube.kit.errors import DecubeError, Unauthenticated, Unavailable
 from decube.kit.files import file_signature
 from decube.model.timestamps import rfc3339
 
@@ -30,6 +37,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.kit.clock import Clock
     from decube.kit.crypto.summary import ValidityPeriod
+    from decube.model.key_rotation import TrustedCas
 
 _CHECK_INTERVAL_S: Final = 5.0
 _RENEWAL_INTERVAL_S_MIN: Final = 60.0
@@ -38,6 +46,14 @@ _EXPIRY_METRIC: Final = "decube_agent_certificate_not_after_timestamp_seconds"
 _CERTIFICATE_NOT_VALID: Final = NodeProblemType(NETWORK_DEGRADED, "CertificateNotValid")
 _RENEWAL_FAILED: Final = NodeProblemType(NETWORK_DEGRADED, "CertificateRenewalFailed")
 _log = structlog.get_logger("decube.agent")
+
+
+def with_replaceable_tls(config: ClientConfig) -> ClientConfig:
+    """Return a configuration in which a `ClientCertificateManager` can also replace the CAs."""
+    if (context := config.destination.context) is None:
+        return config
+    destination = config.destination._replace(context=ReplaceableContext(context))
+    return config._replace(destination=destination)
 
 
 class ClientCertificateManager:
@@ -114,6 +130,16 @@ class ClientCertificateManager:
         self.reload_certificate_if_changed()
         return True
 
+    async def use_cas(self, cas: TrustedCas) -> None:
+        """Connect with the CAs of a rotation's phase from now on. Raises `DecubeError`."""
+        if self._node:
+            await adopt_cas(self._config, self._node, self._file, cas)
+        elif not split_cas(cas.bundle).keys() <= split_cas(read_cluster(self._file)[1]).keys():
+            raise Unavailable(f"{self._file} lacks the cluster's new CA: replace that file")
+        self.reload_certificate_if_changed()
+        if failover := self._config.destination.failover:
+            failover.abort_streams()  # Watches would keep the old certificate until it is rejected.
+
     def reload_certificate_if_changed(self) -> None:
         """Reload the kubeconfig if it has changed. Raises `Invalid`."""
         if (version := file_signature(self._file)) != self._file_version:
@@ -144,5 +170,8 @@ class ClientCertificateManager:
         context = self._config.destination.context
         if context is None or not (certificate and key):
             return None
-        load_pem_pair(context, certificate, key)
+        if not isinstance(context, ReplaceableContext):
+            load_pem_pair(context, certificate, key)
+        elif reloaded := load_client_config(self._file).destination.context:
+            context.replace(reloaded)
         return summarize_certificate(certificate).validity

@@ -15,9 +15,10 @@ import msgspec
 import structlog
 
 from decube.agent.api_servers import ApiServerAddressTracker
-from decube.agent.certificate_rotation import ClientCertificateManager
+from decube.agent.certificate_rotation import ClientCertificateManager, with_replaceable_tls
 from decube.agent.cluster_networks import ClusterNetworkConfigLoader
 from decube.agent.health import respond_to_health_request, send_legacy_node_heartbeats
+from decube.agent.key_rotation import KeyRotationFollower
 from decube.agent.kubelet_api.listener import KubeletPortListener
 from decube.agent.network.cni_choice import apply_cni_choice, read_cni_choice
 from decube.agent.network.cni_config import CniPaths
@@ -92,6 +93,7 @@ async def _run_agent_components(
 ) -> None:
     # First of all: a standby gives way to an agent that has the lock but does not contact it.
     handover = await asyncio.to_thread(request_sockets_from_standby)
+    client_config = with_replaceable_tls(client_config)
     servers, clock = ApiServerAddressTracker(client_config, options.data / "servers"), SystemClock()
     client_config, containerd = servers.client_config, ManagedContainerd(options.containerd)
     await containerd.ensure()
@@ -122,6 +124,7 @@ async def _run_agent_components(
     health = partial(respond_to_health_request, health_status, certificates.format_expiry_metric)
     listener = KubeletPortListener(components.kubelet_api, health, api, components.node)
     loops["kubelet-port"] = partial(listener.run, *options.health)
+    loops["key-rotation"] = KeyRotationFollower(components, certificates, listener).run
     loops["cluster-networks"] = partial(cluster.verify_config_matches_api_server, clock)
     loops |= _containerd_and_legacy_heartbeat_tasks(options, health_status, containerd, clock)
     try:

@@ -156,6 +156,7 @@ _COMMANDS: Final = {
             "Give teams namespaces with limits of their own.",
         ),
         "certs": ("server.certs", "Create and inspect certificates for TLS."),
+        "keyring": ("server.keyring", "Show and replace the CAs and keys of the cluster."),
         "cluster-secret": (
             "server.cluster_secret",
             "Save, show and rotate the one secret that restores and other servers need.",

@@ -86,7 +86,7 @@ def _client_of_login(
     client = RestClient(address or login.address, timeout_s, trust)
     if address is None:
         client.use_servers(login.servers)
-        client.prepare = partial(refresh_login, login)
+        client.prepare = partial(refresh_login, login, uses_its_ca=tls.cacert is None)
     return client
 
 

@@ -66,6 +66,11 @@ class FailoverList:
             if server == unhealthy and len(self._servers) > 1:
                 abort()
 
+    def abort_streams(self) -> None:
+        """End all streams, whose readers then connect again."""
+        for abort in list(self._streams):
+            abort()
+
     @contextmanager
     def aborting_on_failure(
         self, server: ServerAddress, abort: Callable[[], None]

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import ssl
+from contextlib import closing
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -20,9 +21,10 @@ from decube.client.servers import ca_fingerprint
 from decube.client.tls import insecure_tls_context
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.crypto.trust import client_context
-from decube.kit.errors import AlreadyExists, Conflict, Denied, Invalid, NotFound
+from decube.kit.errors import AlreadyExists, Conflict, DecubeError, Denied, Invalid, NotFound
 from decube.kit.net.addresses import Address
 from decube.model.joining import JOIN_ROUTE, JoinRequest, JoinResponse
+from decube.model.key_rotation import TRUST_PATH, TrustedCas
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -102,6 +104,13 @@ async def connect_with_token(destination: Destination, token: str) -> tuple[Clie
     fingerprint = pinned_fingerprint(token)
     ca = await fetch_unverified_ca(destination)
     if ca_fingerprint(ca) != fingerprint:
+        with closing(HttpClient(destination._replace(context=insecure_tls_context()))) as http:
+            cas = await _read_trusted_cas(http)  # only for the message
+        if cas is not None and fingerprint in cas.fingerprints:
+            raise Denied(
+                "the token is from before the cluster's CA was replaced",
+                hint="create a new one with `decube nodes token create`",
+            )
         raise Denied(
             f"{destination.address} is not the server that created this token",
             hint="check the address, or create a new token with `decube nodes token create`",
@@ -117,6 +126,24 @@ async def fetch_unverified_ca(destination: Destination) -> bytes:
         return (await http.send(Request("GET", _CA_PATH), token="", timeout_s=_TIMEOUT_S)).body
     finally:
         http.close()
+
+
+async def fetch_trusted_cas(destination: Destination, token: str) -> TrustedCas | None:
+    """Return the present and earlier CAs of a token's cluster; None if it does not tell."""
+    try:
+        config, _ = await connect_with_token(destination, token)
+    except DecubeError:
+        return None  # The join reports it.
+    with closing(HttpClient(config.destination)) as http:
+        return await _read_trusted_cas(http)
+
+
+async def _read_trusted_cas(http: HttpClient) -> TrustedCas | None:
+    try:
+        response = await http.send(Request("GET", TRUST_PATH), token="", timeout_s=_TIMEOUT_S)
+        return msgspec.json.decode(response.body, type=TrustedCas)
+    except (DecubeError, ValueError):  # Earlier releases lack the path.
+        return None
 
 
 def pinned_fingerprint(token: str) -> str:

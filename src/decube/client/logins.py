@@ -66,11 +66,17 @@ def delete_login(login: Login) -> None:
         login.ca_file.unlink()
 
 
-def refresh_login(login: Login, client: RestClient) -> None:
-    """Select a working server for a command, and remember the servers for the next one."""
-    from decube.client.servers import select_available_server  # noqa: PLC0415 - only with a login
+def refresh_login(login: Login, client: RestClient, *, uses_its_ca: bool = True) -> None:
+    """Select a working server for a command, and remember the servers and CAs for the next one."""
+    from decube.client import servers  # noqa: PLC0415 - only with a login
 
-    select_available_server(client)
+    details = servers.select_available_server(client)
+    with suppress(Invalid, OSError):
+        known = read_text(login.ca_file)
+        if uses_its_ca and (followed := servers.follow_rotation(known, details)) != known:
+            from decube.kit.files import write_private_file  # noqa: PLC0415 - rare
+
+            write_private_file(login.ca_file, followed.encode())
     if client.urls != login.servers:
         with suppress(Invalid):  # commands also work with a read-only home directory
             stored = _read_logins()

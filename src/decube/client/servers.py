@@ -62,21 +62,24 @@ def add_listed_servers(client: RestClient, details: Mapping[str, Any]) -> None:
     client.use_servers(list(dict.fromkeys((known[0], *usable, *known)))[:_SERVERS_MAX])
 
 
-def select_available_server(client: RestClient) -> None:
+def select_available_server(client: RestClient) -> dict[str, Any]:
     """Make a client prefer a server whose store works, and learn the others from it.
 
     A server without a majority accepts connections, but a write that fails there cannot be
-    repeated safely. Raises `Unavailable` if no server can be reached.
+    repeated safely. Returns the last connection details. Raises `Unavailable` if no server can be
+    reached.
     """
+    details: dict[str, Any] = {}
     for _ in client.urls:
         try:
             details = read_connection_details(client)
         except Unimplemented:
-            return
+            break
         add_listed_servers(client, details)
         if details.get("is_available", True):
-            return
+            break
         client.skip_current_server()
+    return details
 
 
 def ca_fingerprint(ca_pem: str | bytes) -> str:
@@ -92,6 +95,39 @@ def ca_fingerprint(ca_pem: str | bytes) -> str:
     except ValueError:
         return ""
     return hashlib.sha256(certificate).hexdigest()
+
+
+def split_cas(pem: str | bytes) -> dict[str, str]:
+    """Return the certificates of a bundle in PEM, by their fingerprints."""
+    text = pem if isinstance(pem, str) else pem.decode(errors="replace")
+    return {ca_fingerprint(block[0]): f"{block[0]}\n" for block in _CERTIFICATE.finditer(text)}
+
+
+def share_a_ca(first: str | bytes, second: str | bytes) -> bool:
+    """Return whether two bundles are of the same cluster. During a rotation they can differ."""
+    return first == second or not split_cas(first).keys().isdisjoint(split_cas(second))
+
+
+def trusted_cas(details: Mapping[str, Any]) -> str:
+    """Return the CAs that the clients of a server must trust, in PEM."""
+    return str(details.get("trusted_authorities") or details["certificate_authority"])
+
+
+def follow_rotation(trusted_pem: str, details: Mapping[str, Any]) -> str:
+    """Return a client's CAs with the cluster's new one, and without those that it has replaced.
+
+    `details` must come from a connection that was verified with `trusted_pem`. A bundle without a
+    CA of the cluster stays as it is, and so do other CAs in one.
+    """
+    offered, replaced = (
+        details.get("trusted_authorities", ""),
+        details.get("replaced_authorities", ()),
+    )
+    if offered in ("", trusted_pem) or not share_a_ca(trusted_pem, offered):
+        return trusted_pem
+    known = split_cas(trusted_pem)
+    merged = {key: pem for key, pem in (known | split_cas(offered)).items() if key not in replaced}
+    return trusted_pem if merged.keys() == known.keys() else "".join(merged.values())
 
 
 def parse_fingerprint(text: str) -> str:
@@ -111,7 +147,13 @@ def fetch_pinned_ca(address: str, fingerprint: str, timeout_s: float) -> str:
     # The connection is not verified, and carries no credentials: the fingerprint is the proof.
     client = RestClient(address, timeout_s, insecure_tls_context())
     try:
-        ca_pem = str(read_connection_details(client)["certificate_authority"])
+        details = read_connection_details(client)
+        ca_pem = str(details["certificate_authority"])
+        if fingerprint in details.get("replaced_authorities", ()):
+            raise Denied(
+                f"{client.urls[0]} has replaced the CA with this fingerprint",
+                hint="`decube keyring status -o json` shows the new one as the id of `ca`",
+            )
     except (Unimplemented, LookupError, TypeError):
         ca_pem = ""
     if ca_fingerprint(ca_pem) != fingerprint:

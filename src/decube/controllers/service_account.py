@@ -9,7 +9,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 from typing_extensions import override
 
-from decube.apiserver.identity.account_tokens import issue_legacy_token
+from decube.apiserver.identity.account_tokens import (
+    PREVIOUS_TOKEN_ANNOTATION,
+    is_token_of_earlier_key,
+    issue_legacy_token,
+    token_digest,
+)
 from decube.controllers.runtime.controller import Controller, CustomQueueController
 from decube.controllers.runtime.indexes import ObjectIndex
 from decube.controllers.runtime.plan import (
@@ -182,14 +187,17 @@ class ServiceAccountTokenController(Controller[Secret]):
         stored, values = secret.get("data", {}), {"ca.crt": self._ca_certificate}
         if not stored.get("namespace"):
             values["namespace"] = namespace
-        if not stored.get("token"):
+        added, token = {ACCOUNT_UID_ANNOTATION: uid_of(account)}, stored.get("token", "")
+        if token and is_token_of_earlier_key(self._token_key, base64.b64decode(token)):
+            added[PREVIOUS_TOKEN_ANNOTATION], token = token_digest(base64.b64decode(token)), ""
+        if not token:
             values["token"] = issue_legacy_token(self._token_key, account, name_of(secret))
         data = {key: base64.b64encode(value.encode()).decode() for key, value in values.items()}
         if data.items() <= stored.items() and account_uid:
             return ReconcilePlan()
 
         def mutate(current: Secret) -> Secret:
-            current = with_annotations(current, {ACCOUNT_UID_ANNOTATION: uid_of(account)})
+            current = with_annotations(current, added)
             return {**current, "data": {**current.get("data", {}), **data}}
 
         # With the uid of a former account, the Secret would be deleted.

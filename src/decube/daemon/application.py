@@ -155,6 +155,7 @@ async def open_application(
         orchestrator = await _create_orchestrator(node, dependencies, real_pods, access_part, jobs)
         parts += (orchestrator.part, orchestrator.connection_details, orchestrator.images)
         parts += (orchestrator.backups,)
+        parts += (orchestrator.key_rotation(jobs[0].services.rotate_keys if jobs else None),)
         if settings.security.issue_certificates:
             await listeners.use_issued_certificate(orchestrator)
     metrics.register(listeners.port_metrics)
@@ -414,11 +415,14 @@ async def _create_orchestrator(
     jobs: tuple[JobsPart, *tuple[Part, ...]] | None,
 ) -> Orchestrator:
     """Create the orchestrator, and let it admit the pods and roles that other parts write."""
+    directory, keyring = dependencies.data_directory, dependencies.keyring
     keys = await asyncio.to_thread(
         importlib.import_module, "decube.apiserver.identity.key_derivation"
     )
     await asyncio.gather(
-        asyncio.to_thread(keys.precompute_ca_and_token_keys, dependencies.keyring.identity()),
+        asyncio.to_thread(
+            keys.precompute_ca_and_token_keys, keyring.identity(), keyring.stored.rotations
+        ),
         asyncio.to_thread(importlib.import_module, "decube.daemon.orchestrator"),
     )
     from decube.access.planted_grants import remove_planted_grants  # noqa: PLC0415 - rarely needed
@@ -430,7 +434,6 @@ async def _create_orchestrator(
     if not is_trusted and not access.is_standby():
         await remove_planted_grants(store)
     networks = await open_networks(node, store, is_standby=access.is_standby())
-    directory, keyring = dependencies.data_directory, dependencies.keyring
     orchestrator = Orchestrator(node, store, access, directory, keyring, networks=networks)
     part = orchestrator.part
     part.api.register_and_serve_metrics(dependencies.metrics)

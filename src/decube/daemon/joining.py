@@ -59,7 +59,7 @@ class MachineRegistrar:
         node: NodeState,
         store: Store,
         access: AccessControl,
-        ca_pem: str,
+        ca_pem: Callable[[], str],
         running_servers: Callable[[], Sequence[ServerInfo]],
     ) -> None:
         self._node = node
@@ -143,7 +143,7 @@ class MachineRegistrar:
         urls = [server.address for server in running if server.address]
         urls += [_with_host(own.address, host) for host in listed if own.address]
         return JoinResponse(
-            ca=self._ca_pem,
+            ca=self._ca_pem(),
             kubernetes_addresses=tuple(dict.fromkeys(addresses)),
             rest_urls=tuple(dict.fromkeys(urls)),
             release_keys=self._read_release_keys(),

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from decube.daemon.cluster_metrics import ClusterMetrics
     from decube.daemon.peer_files.client import PeerFileClient
     from decube.etcd_clusters.service import ClusterService
+    from decube.keyring.rotation import Rotation
     from decube.model.joining import Server, ServerList
 
 
@@ -95,6 +96,24 @@ class ServerAdmission(Protocol):
     @property
     def hosts(self) -> tuple[str, ...]:
         """The hosts of all servers."""
+        ...
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The names of all servers."""
+        ...
+
+    @property
+    def peer_secret_id(self) -> str:
+        """The id of the secret from which etcd's CA derives."""
+        ...
+
+    def has_peer_secrets_of(self, rotation: Rotation) -> bool:
+        """Return whether this server runs with the peer secrets of a rotation's phase."""
+        ...
+
+    async def use_peer_secrets_of(self, rotation: Rotation) -> None:
+        """Take the next step of a rotation, which may restart the server."""
         ...
 
     async def admit(self, server: Server, *, dry_run: bool, without: str = "") -> ServerGrant:

@@ -16,6 +16,7 @@ import structlog
 
 from decube.access.control import AlwaysOnGuard
 from decube.apiserver.http.limits import CONNECTION_LIMITS
+from decube.apiserver.identity.cluster import ClusterIdentity
 from decube.apiserver.identity.files import CredentialFileWriter
 from decube.apiserver.identity.renewal import CertificateRenewer
 from decube.client.destination import ServerAddress
@@ -29,6 +30,8 @@ from decube.daemon.own_address import ServerAddressTracker
 from decube.daemon.peer_files.client import PeerFileClients
 from decube.daemon.peer_files.server import PeerFileServer
 from decube.daemon.port_budgets import port_budget
+from decube.daemon.rotation.context import RotationContext
+from decube.daemon.rotation.part import KeyRotationPart
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError, Invalid
@@ -56,7 +59,7 @@ from decube.store.election.fenced import FencedStore
 from decube.store.wrappers import QuotaCheckedStore
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
+    from collections.abc import Awaitable, Callable, Coroutine
 
     from decube.access.control import AccessControl
     from decube.config.settings import Settings
@@ -91,6 +94,7 @@ class Orchestrator:
         """Read or create the identity of the server. Raises `StartFailure` and `Invalid`."""
         settings = node.settings.orchestrator
         self._node, self._networks, self._directory = node, networks, data_directory
+        self._store, self._keyring = store, keyring
         self._agent: asyncio.Task[None] | None = None
         self._helm_directory = data_directory.absolute() / "helm-runs"
         node_heartbeat_config = _read_mube_nodes()
@@ -100,23 +104,20 @@ class Orchestrator:
         self._listen = _listen_address(self._address, self._current_host)
         self._drain = Drain()
         is_embedded = node.settings.store.backend == "embedded"
+        identity = ClusterIdentity(keyring.identity(), keyring.stored.rotations)
         try:
-            self.files = CredentialFileWriter(data_directory, keyring.identity())
+            self.files = CredentialFileWriter(data_directory, identity)
             names = (self._host, *_configured_hosts(node.settings))
             self.certificates = CertificateRenewer(self.files, names, SystemClock(), networks)
             self.part = KubernetesControlPlanePart(
                 store,
-                self.files.cluster_secret_and_ca(),
+                identity,
                 AlwaysOnGuard(access),
                 self._drain,
                 encryption=keyring.kubernetes,
                 server=node,
                 registrar=MachineRegistrar(
-                    node,
-                    store,
-                    access,
-                    self.files.cluster_secret_and_ca().ca_pem,
-                    self._running_servers,
+                    node, store, access, lambda: identity.ca_bundle, self._running_servers
                 ),
                 node_heartbeat_config=node_heartbeat_config,
                 node_grace_s=settings.node_timeout.seconds,
@@ -133,7 +134,7 @@ class Orchestrator:
             ) from error
         self.connection_details = ConnectionDetailsPart(
             self.part.servers,
-            self.files.cluster_secret_and_ca().ca_pem,
+            identity,
             self.files.kubeconfig.absolute(),
             node,
             signs_rest=node.settings.security.issue_certificates,
@@ -147,6 +148,20 @@ class Orchestrator:
         self.backups = BackupsPart(node, store, data_directory, self.part, self.files, keyring)
         self._create_listener()
 
+    def key_rotation(self, reencrypt_jobs: Callable[[], Awaitable[int]] | None) -> KeyRotationPart:
+        """Return the part that replaces CAs and keys."""
+        return KeyRotationPart(
+            RotationContext(
+                node=self._node,
+                store=self._store,
+                keyring=self._keyring,
+                control_plane=self.part,
+                files=self.files,
+                certificates=self.certificates,
+                reencrypt_jobs=reencrypt_jobs,
+            )
+        )
+
     def _create_listener(self) -> None:
         """Create the listener of the API, on which servers also read each other's files."""
         node, certificate = self._node, self.certificates.serving
@@ -155,7 +170,11 @@ class Orchestrator:
             listen=self._listen, limits=CONNECTION_LIMITS, budget=budget, certificate=certificate
         )
         api = PeerFileServer(
-            self.part.api, self._directory, node.settings, lambda: self.images.service
+            self.part.api,
+            self._directory,
+            node.settings,
+            lambda: self.images.service,
+            self.part.ledger,
         )
         self._listener = HttpListener(self.part.with_well_known_paths(api), options)
         self._peer_files = PeerFileClients(self.part.servers, certificate)

@@ -82,7 +82,7 @@ def redactor_for(target: Target) -> Redactor:
         ]
     with suppress(DecubeError):
         state = read_server_state(target.server.directory) if target.server else None
-        secrets += [state.peer_secret] if state else []
+        secrets += [*filter(None, (state.peer_secret, state.other_peer_secret))] if state else []
     for file in secret_files(target):
         if file == target.layout.environment:
             continue

@@ -11,10 +11,15 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from decube.agent.bootstrap import join_cluster
-from decube.client.join import request_join
+from decube.client.join import (
+    fetch_trusted_cas,
+    parse_server_address,
+    pinned_fingerprint,
+    request_join,
+)
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config, read_cluster
-from decube.client.servers import ca_fingerprint
+from decube.client.servers import split_cas
 from decube.installation.server_list import prepare_joining_server, read_server_state
 from decube.installation.services import check_executor_access, read_own_node
 from decube.installation.steps import write_file
@@ -74,7 +79,16 @@ class Credentials:
         certificates = [read_cluster(file)[1] for file in files if file.exists()]
         if self.layout.executor_ca.exists():
             certificates.append(self.layout.executor_ca.read_bytes())
-        return {ca_fingerprint(pem) for pem in certificates}
+        return {key for pem in certificates for key in split_cas(pem) or ("",)}
+
+    def are_of_cluster(self, invitation: Invitation) -> bool:
+        """Return whether the machine knows only CAs that the token's cluster has or had."""
+        unknown = self.known_clusters() - {pinned_fingerprint(invitation.token)}
+        if not unknown:
+            return True
+        address = parse_server_address(invitation.address)
+        cas = asyncio.run(fetch_trusted_cas(address, invitation.token))
+        return cas is not None and unknown <= set(cas.fingerprints)
 
     def are_complete(self) -> bool:
         """Return whether the machine has all of them, and no server rejects one."""

@@ -128,11 +128,11 @@ def plan_join(
     on_wait: Callable[[str], None],
 ) -> Plan:
     """Plan a further machine. The cluster checks its token and name. Raises `DecubeError`."""
-    cluster = pinned_fingerprint(invitation.token)
+    pinned_fingerprint(invitation.token)  # rejects a malformed one
     own_address = source_for_server(parse_server_address(invitation.address).host)
     installation = describe_installation(layout, role, identity, own_address)
     credentials = Credentials(layout, installation, role)
-    reject_problems(_check_membership(credentials, cluster))
+    reject_problems(_check_membership(credentials, invitation))
     is_worker = "server" not in installation.roles
     is_new_address = is_worker and not _is_same_host(installation.joined, invitation.address)
     if state := None if is_worker else read_server_state(layout.server_data):
@@ -255,11 +255,12 @@ def _check_origin_of_data(
         )
 
 
-def _check_membership(credentials: Credentials, cluster: str) -> Iterator[Finding]:
+def _check_membership(credentials: Credentials, invitation: Invitation) -> Iterator[Finding]:
     layout = credentials.layout
     has_own_store = server_data.has_store(layout) and not read_server_state(layout.server_data)
     has_own_data = has_own_store or server_data.is_restore_unfinished(layout)
-    if credentials.known_clusters() - {cluster} or (credentials.role == "server" and has_own_data):
+    is_other_server = credentials.role == "server" and has_own_data
+    if is_other_server or not credentials.are_of_cluster(invitation):
         yield Finding(
             "this machine has the credentials or the data of another cluster",
             "`decube uninstall --purge` deletes them",

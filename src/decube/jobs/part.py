@@ -259,18 +259,16 @@ class JobsPart(Part):
         """Let jobs name ServiceAccounts, and let all APIs accept the tokens of their runs."""
         needs, jobs, runs = self._needs, self.services.jobs, self.services.runs
         policy = jobs.accounts = AccountPolicy(needs.guard, needs.run_tokens)
-        tokens = RunTokens(
-            policy,
-            lambda: needs.keyring.identity(),  # noqa: PLW0108 - the manual's tables have no keyring
-            runs.get,
-            jobs.get,
-            self._clock,
-        )
+
+        def secrets() -> tuple[str, ...]:
+            return needs.keyring.versions("tokens").trusted
+
+        tokens = RunTokens(policy, secrets, runs.get, jobs.get, self._clock)
         runs.require_accounts, environments.issue_token = policy.require_accounts, tokens.issue
         self.services.dispatcher.assigner.cluster_of = tokens.cluster_of
         needs.run_tokens.authenticate = tokens.authenticate
         url = needs.settings.jobs.oidc_issuer
-        issuer = OidcIssuer(url, needs.keyring.identity, self._clock, RandomIds())
+        issuer = OidcIssuer(url, secrets, self._clock, RandomIds())
         self._oidc = OidcRoutes(issuer, lambda: needs.run_tokens.accounts is not None)
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:

@@ -6,8 +6,10 @@ from typing import Final
 
 import msgspec
 
+from decube.keyring.rotation import Rotation
 from decube.kit.crypto.encryption import Encryption
 from decube.kit.errors import Denied
+from decube.model.key_rotation import KeyName
 
 KUBERNETES: Final = "kubernetes"
 JOBS: Final = "decube.jobs"
@@ -26,15 +28,17 @@ class SecretMissing(Denied):
         self.hint = hint
 
 
-class Keys(msgspec.Struct, frozen=True):
+class Keys(msgspec.Struct, frozen=True, omit_defaults=True):
     """Encryption keys by purpose. The first key of each encrypts, and all decrypt.
 
     The first one of `kubernetes` is also the orchestrator's identity secret: its CA and the key of
-    service account tokens are derived from it.
+    service account tokens are derived from it. `rotations` override both for the keys that they
+    replace. They never reorder the lists, so an earlier release still reads every value.
     """
 
     kubernetes: tuple[str, ...] = ()
     jobs: tuple[str, ...] = ()
+    rotations: dict[KeyName, Rotation] = {}
 
     def __repr__(self) -> str:
         return f"Keys({', '.join(self.ids())})"
@@ -44,10 +48,22 @@ class Keys(msgspec.Struct, frozen=True):
 
     def merged(self, other: Keys) -> Keys:
         """Return these keys, followed by the additional keys of `other`."""
+        rotations = dict(self.rotations)
+        if self.kubernetes[:1] in ((), other.kubernetes[:1]):  # not those of another cluster
+            for name, rotation in other.rotations.items():
+                if name not in rotations or rotation.is_later_than(rotations[name]):
+                    rotations[name] = rotation
         return Keys(
             tuple(dict.fromkeys((*self.kubernetes, *other.kubernetes))),
             tuple(dict.fromkeys((*self.jobs, *other.jobs))),
+            rotations,
         )
+
+    def with_rotation(self, name: KeyName, rotation: Rotation) -> Keys:
+        """Return these keys with a rotation, and with its new key if that encrypts values."""
+        new = (rotation.new,) if rotation.new else ()
+        added = Keys(new if name == "secrets" else (), new if name == "jobs" else ())
+        return Keys(self.kubernetes, self.jobs, {**self.rotations, name: rotation}).merged(added)
 
     def ids(self) -> tuple[str, ...]:
         """Return the ids by which encrypted values name these keys."""

@@ -20,6 +20,7 @@ import structlog
 
 from decube.keyring import row as rows
 from decube.keyring.keys import JOBS, KUBERNETES, Keys, SecretMissing
+from decube.keyring.rotation import Rotation, versions_of
 from decube.keyring.secret_file import CONFIRM_HINT, SecretLines
 from decube.keyring.sources import IDENTITY_FILE, new_secret, write_secrets
 from decube.keyring.unlocking import (
@@ -31,6 +32,7 @@ from decube.keyring.unlocking import (
     undecryptable_values,
 )
 from decube.keyring.values import list_encrypted_values, reencrypt_secrets, remove_encrypted_values
+from decube.kit.clock import SystemClock
 from decube.kit.crypto.encryption import Encryption
 from decube.kit.errors import Invalid, Unavailable, system_reason
 from decube.kit.files import replace_file_durably
@@ -39,8 +41,10 @@ from decube.store.types import Delete, KeyRange, Put, Txn, has_revision
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
+    from decube.keyring.rotation import KeyVersions
     from decube.keyring.sources import SecretSources, SuppliedSecrets
     from decube.keyring.values import EncryptedValue, Write
+    from decube.model.key_rotation import KeyName
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation
 
@@ -83,6 +87,10 @@ class Keyring:
         self.jobs = Encryption((), JOBS)
         self.stored = Keys()
         """The keys that this server has seen in the store."""
+        self.changed = asyncio.Event()
+        """Set whenever `stored` may have changed. Its one reader clears it."""
+        self.restores = 0
+        """Counts the times that this server has written its rotations into older data."""
         self._write = write
         self._file_keys = Keys()
         self._snapshot_keys = Keys()
@@ -127,6 +135,25 @@ class Keyring:
         """
         self._identity = self._identity or next(iter(self.keys.kubernetes), "") or new_secret()
         return self._identity
+
+    def versions(self, name: KeyName) -> KeyVersions:
+        """Return the secrets behind a key that the keyring holds, in the phase of its rotation."""
+        original = next(iter(self.keys.jobs), "") if name == "jobs" else self.identity()
+        return versions_of(self.stored.rotations.get(name), original)
+
+    async def update_rotations(self, change: Callable[[Keys], Keys]) -> None:
+        """Store the result of `change`, which gets the latest keys and may be called again."""
+        async with self._lock:
+            for _ in range(_TRIES_MAX):
+                row = await rows.read_keyring_row(self.own)
+                supplied = self.sources.read()
+                unlocked = decrypt_keyring(row.value if row else None, supplied, self._hints)
+                known = unlocked.keys.merged(self.stored)
+                if (changed := change(known)) == known:
+                    return
+                if await self._write_keyring(row, changed, unlocked.secret):
+                    return
+        raise Unavailable("other servers are changing the keyring: try again")
 
     @property
     def has_identity_secret_changed(self) -> bool:
@@ -239,6 +266,7 @@ class Keyring:
             return True
         if not await self._write_keyring(row, desired, secret):
             return False
+        self.restores += desired.rotations != unlocked.keys.rotations
         if known.kubernetes and desired.kubernetes != known.kubernetes:
             # Running servers have cached the Secrets of the imported key as unreadable.
             await reencrypt_secrets(self.own, self._write, self.kubernetes)
@@ -327,6 +355,17 @@ class Keyring:
         desired = known.merged(self._file_keys)
         if applies_files:
             desired = Keys(jobs=supplied.keys.jobs[:1]).merged(desired)
+            rotation = desired.rotations.get("jobs")
+            if rotation and not rotation.is_running and desired.jobs[0] not in known.jobs:
+                # A key that is new in the file is later than the one of the last rotation.
+                imported = Rotation(
+                    generation=rotation.generation + 1,
+                    phase="done",
+                    old=rotation.new,
+                    changed_s=SystemClock().unix_s(),
+                    new=desired.jobs[0],
+                )
+                desired = desired.with_rotation("jobs", imported)
         if self.options.needs_identity and not desired.kubernetes:
             desired = Keys(kubernetes=(self._identity or new_secret(),)).merged(desired)
         return desired if desired.jobs else desired.merged(Keys(jobs=(new_secret(),)))
@@ -381,5 +420,11 @@ class Keyring:
 
     def _activate_keys(self) -> None:
         keys = self.keys
-        self.kubernetes.use(keys.kubernetes)
-        self.jobs.use(keys.jobs)
+        self.kubernetes.use(_active_first(keys.kubernetes, keys.rotations.get("secrets")))
+        self.jobs.use(_active_first(keys.jobs, keys.rotations.get("jobs")))
+        self.changed.set()
+
+
+def _active_first(keys: tuple[str, ...], rotation: Rotation | None) -> tuple[str, ...]:
+    """Return all keys, so that older snapshots stay readable, with the one that encrypts first."""
+    return keys if rotation is None else (versions_of(rotation, "").active, *keys)

@@ -19,6 +19,7 @@ from decube.serving.rest.transport.connection import address_of, is_owner
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from decube.apiserver.identity.cluster import ClusterIdentity
     from decube.orchestrator.api_servers import PeerApiServerTracker
     from decube.serving.node_info import NodeInfoSource
 
@@ -30,7 +31,9 @@ class ConnectionDetails(msgspec.Struct, frozen=True, kw_only=True):
     `signs_rest` says whether that CA has also issued the certificates of the REST APIs. `servers`
     are the running DeCube servers, the local one first. `is_available` is false while this
     server cannot use its store. `virtual_address` is the address of the Kubernetes API that the
-    servers share, or "".
+    servers share, or "". `trusted_authorities` are all CAs that clients must trust: two while the
+    CA is replaced. `replaced_authorities` are the fingerprints of those to trust no longer.
+    `rotation_generation` is what executors confirm during a rotation, and otherwise 0.
     """
 
     address: str
@@ -40,6 +43,9 @@ class ConnectionDetails(msgspec.Struct, frozen=True, kw_only=True):
     servers: tuple[ServerInfo, ...]
     is_available: bool
     virtual_address: str = ""
+    trusted_authorities: str = ""
+    replaced_authorities: tuple[str, ...] = ()
+    rotation_generation: int = 0
 
 
 class ConnectionDetailsPart(Part):
@@ -48,7 +54,7 @@ class ConnectionDetailsPart(Part):
     def __init__(  # noqa: PLR0913 - one argument per detail
         self,
         servers: PeerApiServerTracker,
-        ca_pem: str,
+        identity: ClusterIdentity,
         kubeconfig: Path,
         node: NodeInfoSource,
         *,
@@ -59,7 +65,7 @@ class ConnectionDetailsPart(Part):
         self._node = node
         self._signs_rest = signs_rest
         self._servers = servers
-        self._ca_pem = ca_pem
+        self._identity = identity
         self._kubeconfig = kubeconfig
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
@@ -78,9 +84,15 @@ class ConnectionDetailsPart(Part):
         client, (server, _) = address_of(scope), scope["server"] or ("", None)
         is_local = is_owner(scope) or client == server or Address(client, 0).is_loopback
         virtual, port = self._virtual_address, self._servers.own.port
+        rotation = self._identity.rotations.get("ca")
         return ConnectionDetails(
             address=str(Address(*self._servers.own)),
-            certificate_authority=self._ca_pem,
+            certificate_authority=self._identity.ca_pem,
+            trusted_authorities=self._identity.ca_bundle,
+            replaced_authorities=rotation.replaced if rotation else (),
+            rotation_generation=rotation.generation
+            if rotation and rotation.phase == "trust"
+            else 0,
             kubeconfig=str(self._kubeconfig) if is_local else "",
             signs_rest=self._signs_rest,
             servers=self._servers.cached_running_servers(),

@@ -6,14 +6,14 @@ import asyncio
 from contextlib import suppress
 from functools import partial
 from importlib import import_module
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from decube.apiserver.aggregation.aggregator import Aggregator
 from decube.apiserver.app import KubernetesApi
 from decube.apiserver.audit import Auditor
 from decube.apiserver.health import ApiServerReadinessTracker, ControlPlaneHealthReporter
-from decube.apiserver.identity.files import ClusterSecretAndCa, derive_cluster_ca
 from decube.apiserver.identity.ingress import IngressIdentity
+from decube.apiserver.identity.ledger import CredentialLedger
 from decube.apiserver.identity.revocations import TokenRevocationCache
 from decube.apiserver.identity.signers import NodeCertificateSigner, UserCertificateSigner
 from decube.apiserver.identity.token_key import derive_token_signing_key
@@ -28,6 +28,7 @@ from decube.controllers.node_lifecycle.health import NODE_MONITOR_GRACE_S
 from decube.controllers.runtime.runner import controller_task_factories
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
+from decube.kit.tasks import cancel_and_wait
 from decube.kube.usage.reports import ResourceUsageCache
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 from decube.model.reserved_addresses import ReservedAddressFields, ReservedAddressSet
@@ -60,18 +61,30 @@ if TYPE_CHECKING:
 
     from decube.access.control import AlwaysOnGuard
     from decube.apiserver.handlers.machine_join import MachineRegistrar
+    from decube.apiserver.identity.cluster import ClusterIdentity
     from decube.controllers.runtime.controller import AnyController
     from decube.kit.crypto.encryption import Encryption
     from decube.kube.kinds import ResourceKind
     from decube.model.job_resources import JobResources
     from decube.model.namespace_content import NamespaceContent
     from decube.orchestrator.node_registry.configuration import NodeHeartbeatConfig
+    from decube.reconcile.supervisor import ControllerStatus
     from decube.registry.quotas.enforcer import QuotaEnforcer
     from decube.serving.node_info import NodeInfoSource
     from decube.serving.rest.asgi import ASGIApp
     from decube.serving.rest.routing import RestRoutes, RestStreams
     from decube.serving.rest.streams import Drain
     from decube.store.protocol import Store
+
+_PUBLISHERS_OF_KEYS: Final = frozenset(
+    {
+        "cluster-authentication-trust-controller",
+        "ingress-certificate-controller",
+        "ingress-route-controller",
+        "root-ca-certificate-publisher-controller",
+        "serviceaccount-token-controller",
+    }
+)
 
 
 class KubernetesControlPlanePart(Part):
@@ -80,7 +93,7 @@ class KubernetesControlPlanePart(Part):
     def __init__(  # noqa: PLR0913 - one argument per dependency
         self,
         store: Store,
-        identity: ClusterSecretAndCa,
+        identity: ClusterIdentity,
         guard: AlwaysOnGuard,
         drain: Drain,
         *,
@@ -125,7 +138,7 @@ class KubernetesControlPlanePart(Part):
         )
         self._create_server_and_address_trackers(store)
         registry = self._registry = self._new_registry(self._leases)
-        self._token_key = options.token_key or derive_token_signing_key(identity.secret)
+        self._create_token_key_and_ledger()
         self._usage = ResourceUsageCache(self._clock)
         self._addresses = NetworkPolicyPeerIpPublisher(self._watch_caches)
         self._readiness = ApiServerReadinessTracker(
@@ -135,9 +148,7 @@ class KubernetesControlPlanePart(Part):
             server,
             has_default_account=options.is_controller_enabled("serviceaccount-controller"),
         )
-        self._aggregator = Aggregator(
-            self._watch_caches, self._listers, identity.secret, self._clock
-        )
+        self._aggregator = Aggregator(self._watch_caches, self._listers, identity, self._clock)
         self._drain = drain
         router = self._new_api_router(store, guard, links, registrar)
         self._revision_times = router.history.revision_times
@@ -148,6 +159,23 @@ class KubernetesControlPlanePart(Part):
         self.flat_pods = RestApiPodWriter(router.access, registry, self._watch_caches)
         self.role_store = QuotaEnforcingRoleStore(store, registry.quotas)
         self._renewals = LeaseRenewalForwarder(store, self._leases, self.servers, self._clock)
+
+    def _create_token_key_and_ledger(self) -> None:
+        active = self._identity.versions("tokens").active
+        self._token_key = self._options.token_key or derive_token_signing_key(active)
+        self.follow_token_rotation()
+        self.ledger = CredentialLedger(self._identity, self._clock)
+
+    def follow_token_rotation(self) -> None:
+        """Sign and verify service account tokens with the keys of the identity's present phase."""
+        if "tokens" in self._identity.rotations:
+            trusted = self._identity.versions("tokens").trusted
+            self._token_key.use([derive_token_signing_key(secret) for secret in trusted])
+
+    @property
+    def objects(self) -> tuple[ObjectLister, Registry]:
+        """What reads and writes Kubernetes objects as the server itself."""
+        return self._listers, self._registry
 
     def _create_server_and_address_trackers(self, store: Store) -> None:
         own = self._options.reserved
@@ -174,7 +202,7 @@ class KubernetesControlPlanePart(Part):
             guard=guard,
             clock=self._clock,
             token_key=self._token_key,
-            certificates=NodeCertificateSigner(self._identity.secret),
+            certificates=NodeCertificateSigner(self._identity, self.ledger.has_seen),
             usage=self._usage,
             addresses=self._addresses,
             links=links,
@@ -184,6 +212,7 @@ class KubernetesControlPlanePart(Part):
             is_store_remote=self._is_store_remote,
         )
         router.monitoring_directory = self._options.monitoring_directory
+        router.access.ledger = self.ledger
         if self._options.virtual_addresses:
             claims = router.serve_virtual_addresses(store, self._options.virtual_addresses)
             self._optional_tasks.append(Task("kubernetes-virtual-addresses", claims.watch_claims))
@@ -191,7 +220,7 @@ class KubernetesControlPlanePart(Part):
 
     def with_well_known_paths(self, api: ASGIApp) -> ASGIApp:
         """Add the public paths of the Kubernetes port: ACME challenges and the Ingress CA."""
-        return WellKnownPaths(api, self._watch_caches, IngressIdentity(self._identity.secret))
+        return WellKnownPaths(api, self._watch_caches, IngressIdentity(self._identity))
 
     def _web_urls(self) -> list[str] | None:
         if not self._guard.is_access_controlled:
@@ -219,7 +248,7 @@ class KubernetesControlPlanePart(Part):
     def run_accounts(self) -> RunAccounts:
         """Return the source of the ServiceAccounts that jobs name."""
         revocations = TokenRevocationCache(self._leases, self._clock)
-        return RunAccounts(self._listers, revocations, self.servers, self._identity.ca_pem)
+        return RunAccounts(self._listers, revocations, self.servers, self._identity)
 
     def add_manifest_applier_task(self, directory: Path, server: str) -> Callable[[], str]:
         """Keep a directory of manifests applied. Return a function that names the failing files."""
@@ -337,13 +366,11 @@ class KubernetesControlPlanePart(Part):
 
     def _new_controllers(self) -> list[AnyController]:
         config = ControllerConfig(
-            ca_certificate=self._identity.ca_pem,
-            client_ca_certificate=self._options.client_ca_pem,
-            kubelet_ca_certificate=self._identity.kubelet_ca_pem,
+            ca_certificate=self._identity.ca_bundle,
+            client_ca_certificate=self._options.client_ca_pem or self._replacement_client_ca(),
+            kubelet_ca_certificate=self._identity.kubelet_ca_bundle,
             token_key=self._token_key,
-            user_certificates=UserCertificateSigner(
-                lambda: derive_cluster_ca(self._identity.secret).signer()
-            ),
+            user_certificates=UserCertificateSigner(lambda: self._identity.client_ca.signer()),  # noqa: PLW0108
             api_servers=self.servers.all_addresses,
             usage=self._usage,
             aggregator=self._aggregator,
@@ -352,7 +379,7 @@ class KubernetesControlPlanePart(Part):
             networks=self._networks,
             load_balancer_pool=pool_addresses(self._options.virtual_addresses.pool),
             namespace_content=self.namespace_content,
-            ingress_identity=IngressIdentity(self._identity.secret),
+            ingress_identity=IngressIdentity(self._identity),
             web_urls=self._web_urls,
             reserved=self._reserved.current if self._reserved else ReservedAddressSet,
         )
@@ -366,6 +393,30 @@ class KubernetesControlPlanePart(Part):
                 if self._options.is_controller_enabled(controller.name)
             )
         return controllers
+
+    def _replacement_client_ca(self) -> str:
+        """Extension servers cannot tell a forged certificate, so they never trust an old CA."""
+        is_rotated = "ca" in self._identity.rotations
+        return self._identity.client_ca.certificate.decode() if is_rotated else ""
+
+    async def _run_with_current_keys(
+        self, name: str, registry: Registry, status: ControllerStatus
+    ) -> None:
+        """Run a controller that publishes CAs or tokens, and start it anew when they change."""
+        while True:
+            seen = self._identity.rotations
+            named = [
+                controller for controller in self._new_controllers() if controller.name == name
+            ]
+            run = controller_task_factories(named, registry, self._watch_caches, self._clock)[name]
+            running = asyncio.ensure_future(run(status))
+            changed = asyncio.ensure_future(self._identity.wait_for_change(seen))
+            try:
+                await asyncio.wait((running, changed), return_when=asyncio.FIRST_COMPLETED)
+                if running.done():
+                    return running.result()
+            finally:
+                await cancel_and_wait(running, changed)
 
     def _new_registry_for_controllers(self, store: Store) -> Registry:
         return self._new_registry(EncryptingStore(store, self._encryption), self._registry.quotas)
@@ -397,6 +448,8 @@ class KubernetesControlPlanePart(Part):
         await self._watch_caches.definitions.cache.wait_until_loaded()
         watch_caches, clock = self._watch_caches, self._clock
         tasks = controller_task_factories(self._new_controllers(), registry, watch_caches, clock)
+        for name in tasks.keys() & _PUBLISHERS_OF_KEYS:
+            tasks[name] = partial(self._run_with_current_keys, name, registry)
         if self._options.is_controller_enabled(SCHEDULER):
             tasks[SCHEDULER] = partial(
                 run_scheduler_once_node_or_pod_exists, registry, watch_caches, clock

@@ -12,6 +12,7 @@ from decube.kube.metadata import is_terminating, uid_of
 from decube.registry.storage.rows import decode_stored_object
 
 if TYPE_CHECKING:
+    from decube.apiserver.identity.cluster import ClusterIdentity
     from decube.apiserver.identity.revocations import TokenRevocationCache
     from decube.orchestrator.api_servers import PeerApiServerTracker
     from decube.registry.cache.listers import ObjectLister
@@ -25,12 +26,17 @@ class RunAccounts:
         listers: ObjectLister,
         revocations: TokenRevocationCache,
         servers: PeerApiServerTracker,
-        ca_pem: str,
+        identity: ClusterIdentity,
     ) -> None:
-        self.ca_pem = ca_pem
+        self._identity = identity
         self.servers = servers.cached_running_servers
         self._listers = listers
         self._revocations = revocations
+
+    @property
+    def ca_pem(self) -> str:
+        """The CAs that runs must trust."""
+        return self._identity.ca_bundle
 
     async def find(self, namespace: str, name: str) -> AccountState | None:
         """Return a ServiceAccount; None if it is absent or being deleted. Raises `DecubeError`."""

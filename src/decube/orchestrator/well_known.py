@@ -43,7 +43,7 @@ class WellKnownPaths:
 
     async def _serve(self, path: str, send: Send) -> None:
         is_ca = path == https.CA_PATH
-        body = self._identity.ca.certificate if is_ca else await self._key_authorization(path)
+        body = self._identity.ca_bundle.encode() if is_ca else await self._key_authorization(path)
         status = HTTPStatus.OK if body else HTTPStatus.NOT_FOUND
         headers = [
             (b"content-type", b"text/plain"),

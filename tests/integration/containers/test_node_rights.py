@@ -20,7 +20,7 @@ from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.agent.bootstrap import renew_node_client_certificate
 from decube.agent.certificate_rotation import ClientCertificateManager
-from decube.apiserver.identity.files import derive_cluster_ca
+from decube.apiserver.identity.cluster import derive_cluster_ca
 from decube.client.kubernetes.kubeconfig import (
     load_client_config,
     read_client_certificate,

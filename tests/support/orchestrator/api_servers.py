@@ -28,6 +28,7 @@ from decube.apiserver.health import ApiServerReadinessTracker
 from decube.apiserver.http.limits import DEFAULT_LIMITS, InFlightLimits
 from decube.apiserver.http.request import ApiRequest
 from decube.apiserver.http.responses import ChunkedResponse
+from decube.apiserver.identity.cluster import ClusterIdentity
 from decube.apiserver.identity.signers import NodeCertificateSigner
 from decube.apiserver.policy_addresses.publisher import NetworkPolicyPeerIpPublisher
 from decube.apiserver.router import Router
@@ -271,7 +272,7 @@ class OwnApi:
             guard=self.guard,
             clock=clock,
             token_key=shared_token_key(),
-            certificates=NodeCertificateSigner("x" * 32),
+            certificates=NodeCertificateSigner(ClusterIdentity("x" * 32)),
             usage=ResourceUsageCache(clock),
             addresses=NetworkPolicyPeerIpPublisher(self.watch_caches),
             links=AgentConnectionBroker(SequentialIds()),

@@ -12,7 +12,7 @@ from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.apiserver.aggregation.aggregator import Aggregator
-from decube.apiserver.identity.files import derive_cluster_ca
+from decube.apiserver.identity.cluster import ClusterIdentity, derive_cluster_ca
 from decube.apiserver.identity.ingress import IngressIdentity
 from decube.apiserver.identity.signers import UserCertificateSigner
 from decube.controllers.api_server import new_api_server_controllers
@@ -55,7 +55,7 @@ _SECRET = "x" * 32
 def new_aggregator(caches: WatchCacheManager, tunnels: PodTunnelDialer | None = None) -> Aggregator:
     """Return an aggregator with the secret of `all_controllers`."""
     listers = ObjectLister(caches.store, caches, SystemClock(), tunnels)
-    return Aggregator(caches, listers, _SECRET, SystemClock())
+    return Aggregator(caches, listers, ClusterIdentity(_SECRET), SystemClock())
 
 
 def all_controllers(
@@ -68,7 +68,7 @@ def all_controllers(
         user_certificates=UserCertificateSigner(derive_cluster_ca(_SECRET).signer),
         api_servers=tuple,
         load_balancer_pool=pool,
-        ingress_identity=IngressIdentity(_SECRET),
+        ingress_identity=IngressIdentity(ClusterIdentity(_SECRET)),
         usage=ResourceUsageCache(SystemClock()),
         aggregator=aggregator or new_aggregator(caches),
     )

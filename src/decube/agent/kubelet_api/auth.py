@@ -54,6 +54,8 @@ class DelegatingAuthorizer:
 
     def __init__(self, api: KubernetesClient, node: str, clock: Clock) -> None:
         self._api = api.with_timeout(_REVIEW_S_MAX)
+        self.client_issuer = ""
+        """After a rotation, the common name of the only CA that counts on open connections."""
         self._node = node
         self._clock = clock
         self._decisions: dict[tuple[bytes, tuple[str, ...]], _AuthorizationDecision] = {}
@@ -93,6 +95,9 @@ class DelegatingAuthorizer:
         """Return a client certificate's `UserInfo`; None if it is missing, expired or invalid."""
         now_s = self._clock.unix_s()
         if not certificate or ssl.cert_time_to_seconds(certificate["notAfter"]) <= now_s:
+            return None
+        issuer = (value for names in certificate.get("issuer", ()) for _, value in names)
+        if self.client_issuer and self.client_issuer not in issuer:
             return None
         subject = [attribute for names in certificate["subject"] for attribute in names]
         names = [value for name, value in subject if name == "commonName"]

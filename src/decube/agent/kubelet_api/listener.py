@@ -60,6 +60,11 @@ class KubeletPortListener:
         self._silent = ConnectionSlots(HEALTH_CHECK_LIMITS.connections_max)
         self._handshakes = ConnectionSlots(_HANDSHAKES_MAX)
 
+    def use_client_ca(self, issuer: str) -> None:
+        """Get a new certificate for the next connection, and accept only the clients of one CA."""
+        self._certificate.invalidate()
+        self._authorizer.client_issuer = issuer.removeprefix("CN=")
+
     async def run(self, host: str, port: int) -> None:
         """Serve the kubelet API on its port until cancelled, waiting if the port is in use."""
         loop = asyncio.get_running_loop()

@@ -61,6 +61,11 @@ class ServingCertificateManager:
             raise Unavailable("the kubelet API has no certificate")
         return self._current.context
 
+    def invalidate(self) -> None:
+        """Request a new certificate for the next connection, because the CAs have changed."""
+        if self._current is not None:
+            self._current, self._next_request_s = self._current._replace(addresses=()), 0.0
+
     def _needs_new_certificate(self) -> bool:
         return (
             self._current is None

@@ -87,6 +87,7 @@ class VolumeManager:
         self._node_name = node_name
         self._directories = PodDirectoryStore(directory)
         self._projected = ProjectedVolumeManager(api, self._directories, references, events, clock)
+        self.renew_credentials = self._projected.renew_credentials
         self._mounts = ContainerMountBuilder(
             self._resolve_volume, self._directories, self._projected, images, cluster_domain
         )

@@ -35,7 +35,7 @@ from decube.agent.volumes.projected import (
 from decube.agent.volumes.sources import volumes_in_use
 from decube.client.kubernetes.informer import Informer
 from decube.kit.backoff import Backoff, BackoffPolicy
-from decube.kit.errors import DecubeError, Denied, Exhausted
+from decube.kit.errors import DecubeError, Denied, Exhausted, Unavailable
 from decube.kit.tasks import map_in_batches, run_all, wait_at_most
 from decube.kube.metadata import uid_of
 from decube.kube.resize import resources_by_container
@@ -187,6 +187,17 @@ class ProjectedVolumeManager:
                     await wait_at_most(self._needs_sync.wait(), _TOKEN_CHECK_INTERVAL_S)
                 else:
                     await wait_at_most(self._needs_sync.wait(), backoff.next_delay_s())
+
+    async def renew_credentials(self) -> None:
+        """Write new tokens, with the CAs next to them. Raises `Unavailable` if a write fails."""
+        for uid in self._volumes:
+            self._references.forget_tokens_of_pod(uid)
+        volumes = [item for item in self._all_volumes() if any(token_requests_of_volume(item.spec))]
+        for volume in volumes:
+            volume.is_stale = True
+        failed = [item for item in volumes if not await self._try_rewrite_stale_volume(item)]
+        if failed:
+            raise Unavailable(f"cannot write the token of a pod: {failed[0].last_error}")
 
     def _source_watch_and_cert_renewal_tasks(
         self,

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.apiserver.aggregation.extension_server import ExtensionServer
+    from decube.apiserver.identity.cluster import ClusterIdentity
     from decube.kit.clock import Clock
     from decube.kube.api import APIService
     from decube.registry.cache.watch_caches import WatchCacheManager
@@ -43,14 +44,14 @@ class Aggregator:
         self,
         caches: WatchCacheManager,
         backend: ServiceListerAndPodDialer,
-        secret: str,
+        identity: ClusterIdentity,
         clock: Clock,
     ) -> None:
-        """`secret` is the secret that all servers share, from which the front proxy CA derives."""
+        """Derive the front proxy CA from the same secret as the CA of `identity`."""
         self._cache = caches.for_kind(API_SERVICES).cache
         self._aggregated_objects = caches.owner_graph.aggregated
         self._backend = backend
-        self._secret = secret
+        self._identity = identity
         self._clock = clock
         self._changes = -1
         self._servers: dict[str, ExtensionServer] = {}
@@ -106,7 +107,8 @@ class Aggregator:
 
     async def requestheader_config_map_data(self) -> dict[str, str]:
         """Return the front-proxy authentication settings that extension API servers need."""
-        return await asyncio.to_thread(requestheader_config_map_data, self._secret)
+        secrets = self._identity.versions("ca").trusted
+        return await asyncio.to_thread(requestheader_config_map_data, secrets)
 
     async def wait_for_first_extension_server(self) -> None:
         """Wait until an extension API server has been registered for the first time."""
@@ -173,7 +175,7 @@ class Aggregator:
             if server is not None:
                 server.client.close()
             new_client = client.ExtensionServerClient(
-                target, self._backend, self._secret, self._clock
+                target, self._backend, self._identity, self._clock
             )
             server = extension_server.ExtensionServer(api_service, new_client, self._clock)
             if self._is_closed:

@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator, Sequence
 
     from decube.access.users import User
+    from decube.apiserver.identity.cluster import ClusterIdentity
     from decube.kit.clock import Clock
     from decube.kit.http.async_connections import Connection
     from decube.kube.api import APIService
@@ -100,12 +101,13 @@ class ExtensionServerClient:
         self,
         target: ApiServiceBackend,
         backend: ServiceListerAndPodDialer,
-        secret: str,
+        identity: ClusterIdentity,
         clock: Clock,
     ) -> None:
         self.target = target
         self._backend = backend
-        self._secret = secret
+        self._identity = identity
+        self._secret = ""
         self._clock = clock
         self._tls: tuple[ssl.SSLContext, datetime] | None = None
         self._dialer = EndpointDialer(backend)
@@ -198,11 +200,12 @@ class ExtensionServerClient:
 
         Raises `Unavailable`.
         """
-        now = self._clock.now()
-        if self._tls is None or abs(now - self._tls[1]) > _CERTIFICATE_AGE_MAX:
+        now, secret = self._clock.now(), self._identity.versions("ca").active
+        is_old = self._tls is not None and abs(now - self._tls[1]) > _CERTIFICATE_AGE_MAX
+        if self._tls is None or is_old or secret != self._secret:
             context = _tls_context_for_api_service(self.target)
-            load_pem_pair(context, *issue_front_proxy_certificate(self._secret, now))
-            self._tls = context, now
+            load_pem_pair(context, *issue_front_proxy_certificate(secret, now))
+            self._tls, self._secret = (context, now), secret
         return self._tls[0]
 
 

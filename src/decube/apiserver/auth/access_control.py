@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from decube.apiserver.http.request import ApiRequest
     from decube.apiserver.http.request_info import ResourceRequest
     from decube.apiserver.identity.account_tokens import ServiceAccountAuthenticator
+    from decube.apiserver.identity.ledger import CredentialLedger
     from decube.kube.metadata import Object
 
 _PATH_VERBS: Final[Mapping[str, Verb]] = {
@@ -45,6 +46,7 @@ _PATH_VERBS: Final[Mapping[str, Verb]] = {
 }
 _INTERACTIVE_SUBRESOURCES: Final = ("attach", "exec", "portforward")
 """Their WebSocket upgrade is a GET, but they require the verb `create` too."""
+_ACCOUNTS_GROUP: Final = "system:serviceaccounts"
 _EVERYTHING: Final = Attributes(Permission(cast("Verb", ALL), ALL, ALL))
 _NAME_SELECTOR: Final = re.compile(r"metadata\.name==?([^=]+)")
 _JOB_SELECTOR: Final = re.compile(r"spec\.job==?([^=]+)")
@@ -60,14 +62,18 @@ class ApiServerAccessControl:
         node_authorizer: NodeAuthorizer,
     ) -> None:
         self.signers = SignerAuthorizer(guard)
+        self.ledger: CredentialLedger | None = None
         self._guard = guard
         self._node_authorizer = node_authorizer
         self._accounts = accounts
 
     async def authenticate_request(self, request: ApiRequest) -> User:
         """Set and return `request.user`, after any impersonation. Raises `StatusError`."""
+        credential = _credentials_from_request(request)
         try:
-            user = await self._authenticate_credential(_credentials_from_request(request))
+            user = await self._authenticate_credential(credential)
+            if self.ledger is not None and credential is not None and user is not ANONYMOUS:
+                _record_use(self.ledger, credential, user, request)
         except Unauthenticated as error:
             raise StatusError("Unauthorized", error.message) from error
         request.user = user
@@ -88,7 +94,9 @@ class ApiServerAccessControl:
             current = credential
             if (renewed := await check_session(scope)) and current is not None:
                 current = current._replace(authorization=renewed.decode("latin-1"))
-            await self._authenticate_credential(current)
+            holder = await self._authenticate_credential(current)
+            if self.ledger is not None and current is not None and current.certificate:
+                self.ledger.check_certificate(current.certificate, holder.name)
             return self._guard.policy_version, self._node_authorizer.permissions_version(user)
 
         def reauthorize() -> None:
@@ -182,6 +190,19 @@ class ApiServerAccessControl:
         except (Denied, Unauthenticated) as error:
             message = f'forbidden: User "{user.name}" cannot {verb} path "{path}"'
             raise StatusError("Forbidden", message) from error
+
+
+def _record_use(
+    ledger: CredentialLedger, credential: RequestCredentials, user: User, request: ApiRequest
+) -> None:
+    """Record a verified credential. Raises `Unauthenticated` if its CA or key is too old."""
+    if credential.certificate:
+        ledger.admit_certificate(credential.certificate, user, credential.address)
+    elif user.method == "jwt" and _ACCOUNTS_GROUP in user.groups and user.uid:
+        token, line = bearer_token(credential.authorization), f"{request.method} {request.path}"
+        ledger.admit_account_token(token, user, credential.address, line)
+    elif user.method != "run-token" and session_of(request.scope) is None:
+        ledger.record_login(user, credential.address)
 
 
 def _credentials_from_request(request: ApiRequest) -> RequestCredentials | None:

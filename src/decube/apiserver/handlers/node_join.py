@@ -1,6 +1,7 @@
 """The endpoints below `/decube/v1/` through which machines join the cluster.
 
 GET  authority              the CA certificate; public
+GET  authorities            the CAs to trust, which are two during a rotation; public
 GET  kubelet-authority      the certificate of the CA of the kubelet APIs; public
 POST node-tokens            a new join token; for cluster-admins
 POST node-certificates      a client certificate, for a join token or to renew the node's own
@@ -86,10 +87,7 @@ class NodeJoinHandler:
         self._networks = registry.networks
         self._listers = listers
         self._clock = clock
-        # Deriving the CA is slow, and envtest never needs it.
-        self._tokens = JoinTokenManager(
-            registry, listers, clock, lambda: certificates.ca_fingerprint
-        )
+        self._tokens = JoinTokenManager(registry, listers, clock, certificates)
         self._registrar = registrar
         self._machines: MachineJoinHandler | None = None
         self._retirements: RetirementHandler | None = None
@@ -102,10 +100,8 @@ class NodeJoinHandler:
     async def handle(self, request: ApiRequest) -> Response:
         """Serve a join, or a request for a join token or a certificate. Raises `StatusError`."""
         route = (request.method, request.path.removeprefix(JOIN_PATH))
-        if route == ("GET", "authority"):
-            return Response(200, self._certificates.ca_pem, _PEM)
-        if route == ("GET", "kubelet-authority"):
-            return Response(200, self._certificates.kubelet_ca_pem, _PEM)
+        if request.method == "GET":
+            return self._serve_cas(route[1])
         if route == ("POST", "node-tokens"):
             return await self._create_join_token(request)
         if route == ("POST", "node-certificates"):
@@ -138,6 +134,15 @@ class NodeJoinHandler:
                 raise StatusError("NotFound", f'no machine is called "{name}"')
             await handler.retire(name, user.name)
         return json_response(msgspec.to_builtins(found))
+
+    def _serve_cas(self, name: str) -> Response:
+        if name == "authority":
+            return Response(200, self._certificates.ca_pem, _PEM)
+        if name == "kubelet-authority":
+            return Response(200, self._certificates.kubelet_ca_pem, _PEM)
+        if name == "authorities":
+            return json_response(msgspec.to_builtins(self._certificates.identity.trusted_cas()))
+        raise path_not_found_error()
 
     async def _create_join_token(self, request: ApiRequest) -> Response:
         self._access.authorize_node_credential_issuance(
@@ -204,7 +209,8 @@ class NodeJoinHandler:
             body.node, body.request, addresses, service_cidrs, now
         )
         # With `ca`, the agent verifies the certificates of its clients.
-        return json_response({"certificate": certificate, "ca": signer.ca_pem.decode()}, _CREATED)
+        ca = signer.identity.client_ca.certificate.decode()
+        return json_response({"certificate": certificate, "ca": ca}, _CREATED)
 
     async def _authenticate_user(self, request: ApiRequest) -> User:
         """Return the user who asks for a certificate. An anonymous one gets none for any node."""

@@ -20,6 +20,7 @@ import msgspec
 
 from decube.access.authentication.jwt import TOKEN_LENGTH_MAX, Jwt, parse_jwt, token_error
 from decube.access.users import User, service_account_groups, service_account_user_name
+from decube.kit.errors import Unauthenticated
 from decube.kit.working_set import WorkingSetCache
 from decube.kube.kinds import NODES, PODS, SECRETS, SERVICE_ACCOUNTS
 
@@ -40,6 +41,8 @@ BINDABLE_KINDS: Final[Mapping[str, ResourceKind]] = {
     "node": NODES,
 }
 """The kinds that a token can be bound to, by the name of their claim."""
+PREVIOUS_TOKEN_ANNOTATION: Final = "rotation.decube.io/previous-token"  # noqa: S105 - a name
+"""The digest of the legacy token that a rotation has replaced. It works while its key does."""
 _LEGACY_ISSUER: Final = "kubernetes/serviceaccount"
 _LEGACY_PREFIX: Final = "kubernetes.io/serviceaccount/"
 """The prefix of the claims in a legacy token."""
@@ -171,13 +174,15 @@ class ServiceAccountAuthenticator:
 
     def _verify_service_account_jwt(self, encoded: str) -> _VerifiedToken | None:
         digest = sha256(encoded.encode(errors="surrogateescape")).digest()
-        if cached := self._verified.get(digest):
+        if (cached := self._verified.get(digest)) and self.key.trusts(cached.jwt.key_id):
             return cached
         if encoded.count(".") != 2 or len(encoded) > TOKEN_LENGTH_MAX:  # noqa: PLR2004 - as in every JWT
             return None
         token = parse_jwt(encoded)
         if token.string_claim("iss") not in (self.key.issuer, _LEGACY_ISSUER):
             return None
+        if self.key.is_rotated and not self.key.trusts(token.key_id):
+            raise token_error("its signature is wrong, or its key has been replaced")
         if not self.key.is_token_signature_valid(token):
             raise token_error("its signature is wrong")
         verified = self._verified[digest] = _VerifiedToken(token, self.key.audiences)
@@ -190,7 +195,10 @@ class ServiceAccountAuthenticator:
         namespace, name = claims["namespace"], claims["secret.name"]
         secret = await self._listers.get_from_cache_or_store(SECRETS, namespace, name)
         stored = "" if secret is None else secret.get("data", {}).get("token", "")
-        if secret is None or not hmac.compare_digest(base64.b64decode(stored), encoded.encode()):
+        annotations = {} if secret is None else secret["metadata"].get("annotations") or {}
+        is_previous = annotations.get(PREVIOUS_TOKEN_ANNOTATION) == token_digest(encoded.encode())
+        is_stored = hmac.compare_digest(base64.b64decode(stored), encoded.encode())
+        if secret is None or not (is_stored or is_previous):
             raise token_error("its Secret does not have it any more")
         metadata = secret["metadata"]
         if metadata.get("labels", {}).get(_INVALID_SINCE_LABEL):
@@ -225,6 +233,19 @@ class ServiceAccountAuthenticator:
             raise token_error(f"its {kind.singular} {bound.name} has been deleted")
         if issued_s < await self._revocations.revocation_cutoff_time_s(row):
             raise token_error(f"it was revoked before a restore brought its {kind.singular} back")
+
+
+def token_digest(token: bytes) -> str:
+    """Return the value of `PREVIOUS_TOKEN_ANNOTATION` for a token."""
+    return sha256(token).hexdigest()
+
+
+def is_token_of_earlier_key(key: TokenSigningKey, token: bytes) -> bool:
+    """Return whether a legacy token must be issued again, because another key signs now."""
+    try:
+        return key.is_rotated and parse_jwt(token.decode()).key_id != key.id
+    except (Unauthenticated, UnicodeDecodeError):
+        return False
 
 
 def issue_legacy_token(key: TokenSigningKey, account: ServiceAccount, secret: str) -> str:

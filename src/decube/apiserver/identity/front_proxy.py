@@ -10,8 +10,9 @@ from __future__ import annotations
 import json
 from datetime import datetime, timedelta
 from functools import cache
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
+from decube.apiserver.identity.cluster import bundle_of
 from decube.kit.crypto.ca import (
     WRONG_TIME_ZONE,
     LeafRequest,
@@ -20,6 +21,9 @@ from decube.kit.crypto.ca import (
     derive_additional_root_ca,
     issue_certificate,
 )
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
 
 USER_HEADER: Final = "X-Remote-User"
 UID_HEADER: Final = "X-Remote-Uid"
@@ -37,10 +41,10 @@ def issue_front_proxy_certificate(secret: str, now: datetime) -> PemKeyPair:
     return issue_certificate(_derive_front_proxy_ca(secret).signer(), request, validity)
 
 
-def requestheader_config_map_data(secret: str) -> dict[str, str]:
+def requestheader_config_map_data(secrets: Sequence[str]) -> dict[str, str]:
     """Return the `requestheader-*` data of `extension-apiserver-authentication`. May block."""
     return {
-        "requestheader-client-ca-file": _derive_front_proxy_ca(secret).certificate.decode(),
+        "requestheader-client-ca-file": bundle_of(_derive_front_proxy_ca, secrets),
         "requestheader-allowed-names": json.dumps([_CLIENT_NAME]),
         "requestheader-username-headers": json.dumps([USER_HEADER]),
         "requestheader-uid-headers": json.dumps([UID_HEADER]),

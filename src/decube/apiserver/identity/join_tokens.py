@@ -19,6 +19,7 @@ import msgspec
 import structlog
 
 from decube.access.users import User
+from decube.apiserver.identity.cluster import ca_fingerprint_of
 from decube.kube.errors import StatusError
 from decube.kube.kinds import NODES, SECRETS
 from decube.kube.metadata import Object, name_of, uid_of
@@ -28,8 +29,9 @@ from decube.model.timestamps import rfc3339
 from decube.registry.options import DeleteOptions, WriteOptions
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Mapping
 
+    from decube.apiserver.identity.signers import NodeCertificateSigner
     from decube.kit.clock import Clock
     from decube.kube.api import Secret
     from decube.registry.cache.listers import ObjectLister
@@ -45,7 +47,8 @@ _log = structlog.get_logger("decube.kubernetes")
 class _StoredJoinToken(msgspec.Struct):
     """A join token as stored in its Secret: the hash, expiry, allowed node name and role.
 
-    `labels` are `KEY=VALUE`, separated by spaces.
+    `labels` are `KEY=VALUE`, separated by spaces. `ca` names the CA that issued to clients when it
+    was created, and is empty for the cluster's first one.
     """
 
     hash: str
@@ -53,6 +56,7 @@ class _StoredJoinToken(msgspec.Struct):
     node: str
     role: Role = "node"
     labels: str = ""
+    ca: str = ""
 
 
 class JoinGrant(NamedTuple):
@@ -70,12 +74,12 @@ class JoinTokenManager:
         registry: Registry,
         listers: ObjectLister,
         clock: Clock,
-        ca_fingerprint: Callable[[], str],
+        certificates: NodeCertificateSigner,
     ) -> None:
         self._registry = registry
         self._listers = listers
         self._clock = clock
-        self._ca_fingerprint = ca_fingerprint
+        self._certificates = certificates
 
     async def create(self, node: str, ttl_s: int, role: Role, labels: Mapping[str, str]) -> Object:
         """Create a join token for the named machine; an empty name allows any new machine."""
@@ -88,6 +92,8 @@ class JoinTokenManager:
             "node": node,
             "role": role,
         }
+        if ca := self._replacement_ca():
+            fields["ca"] = ca
         if labels:
             fields["labels"] = " ".join(f"{key}={value}" for key, value in labels.items())
         stored = {
@@ -99,7 +105,7 @@ class JoinTokenManager:
         }
         await self._registry.create(SECRETS, stored, WriteOptions())
         return {
-            "token": f"{token_id}.{secret}.{self._ca_fingerprint()}",
+            "token": f"{token_id}.{secret}.{self._certificates.ca_fingerprint}",
             "expires": expires,
             "node": node,
             "role": role,
@@ -138,6 +144,13 @@ class JoinTokenManager:
         if stored.expires <= self._clock.now():
             message = "the token has expired: create another with `decube nodes token create`"
             raise StatusError("Unauthorized", message)
+        if stored.ca != self._replacement_ca():
+            # The holder of the old CA's key could have created it.
+            message = (
+                "the token is from before the cluster's CA was replaced: create another with "
+                "`decube nodes token create`"
+            )
+            raise StatusError("Unauthorized", message)
         if stored.node not in ("", name):
             noun = "node" if stored.role == "node" else "machine"
             raise StatusError("Forbidden", f'the token is only for a {noun} named "{stored.node}"')
@@ -170,6 +183,11 @@ class JoinTokenManager:
         except StatusError as error:
             if error.reason != "NotFound":
                 raise
+
+    def _replacement_ca(self) -> str:
+        identity = self._certificates.identity
+        is_first = identity.versions("ca").for_clients == identity.secret
+        return "" if is_first else ca_fingerprint_of(identity.client_ca)
 
     async def _delete_expired_tokens(self) -> None:
         """Delete expired tokens. Errors are only logged: they must not prevent new tokens."""

@@ -57,9 +57,8 @@ class CertificateRenewer(Collector):
         self._lock = threading.Lock()
         self._address = ""
         self._administrator: CertificateInfo | None = None
-        self._ca = certificate_info(
-            read_certificates(files.cluster_secret_and_ca().ca_pem.encode())[0]
-        )
+        self._ca = certificate_info(read_certificates(files.identity.ca_pem.encode())[0])
+        self._cas = files.identity.versions("ca")
         self._hosts, now = self._serving_certificate_hosts(), clock.now()
         self.serving = ServerCertificate(files.write_serving_certificate(self._hosts, now), now)
 
@@ -75,23 +74,27 @@ class CertificateRenewer(Collector):
             await asyncio.to_thread(self.renew_if_due)
 
     def renew_if_due(self) -> None:
-        """Reissue certificates that expire soon, are not valid yet, or lack a host name. Blocks."""
+        """Reissue certificates that expire soon, lack a host name, or have an old CA. Blocks."""
         with self._lock:
             self._renew_if_due_locked()
 
     def _renew_if_due_locked(self) -> None:
         hosts, now = self._serving_certificate_hosts(), self._clock.now()
-        if self.serving.material.leaf.needs_renewal(now) or not set(hosts) <= set(self._hosts):
+        cas = self._files.identity.versions("ca")
+        has_new_cas = cas != self._cas
+        is_due = self.serving.material.leaf.needs_renewal(now) or not set(hosts) <= set(self._hosts)
+        if is_due or has_new_cas:
             self._files.write_serving_certificate(hosts, now)
             self.serving.reload(now)
             self._hosts = hosts
             _log.info("the certificate of the Kubernetes API is renewed", hosts=hosts)
         administrator = self._administrator
         if administrator and (
-            administrator.needs_renewal(now) or not self._files.kubeconfig.exists()
+            has_new_cas or administrator.needs_renewal(now) or not self._files.kubeconfig.exists()
         ):
             self.write_kubeconfig(self._address)
             _log.info("the kubeconfig is renewed", kubeconfig=str(self._files.kubeconfig))
+        self._cas = cas
 
     def collect(self) -> Iterator[Metric]:
         """Yield the expiry times of the CA and the admin certificate as a Prometheus metric."""

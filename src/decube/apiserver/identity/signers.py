@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 from contextlib import suppress
 from datetime import datetime, timedelta
-from functools import cached_property
 from ipaddress import IPv4Address, IPv6Address, ip_network
 from typing import TYPE_CHECKING, Final
 
@@ -13,10 +12,14 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import NameOID
 
-from decube.apiserver.identity.files import derive_cluster_ca, derive_kubelet_ca
+from decube.apiserver.identity.cluster import (
+    ca_fingerprint_of,
+    derive_cluster_ca,
+    derive_kubelet_ca,
+)
+from decube.apiserver.identity.ledger import credential_id
 from decube.kit.crypto.ca import WRONG_TIME_ZONE, LeafRequest, Validity, sign_public_key
 from decube.kit.crypto.certificates import (
-    fingerprint_of,
     generation_of,
     read_certificates,
     read_csr,
@@ -32,6 +35,7 @@ from decube.kube.validation.certificate_requests import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from decube.apiserver.identity.cluster import ClusterIdentity
     from decube.kit.crypto.ca import CertificateAuthority
     from decube.kube.api import CertificateSigningRequestSpec
 
@@ -52,23 +56,27 @@ class NodeCertificateSigner:
     never includes a name or address of the Service `kubernetes`.
     """
 
-    def __init__(self, secret: str) -> None:
-        self._secret = secret
+    def __init__(
+        self, identity: ClusterIdentity, has_seen: Callable[[str], bool] = lambda _: False
+    ) -> None:
+        """`has_seen` says whether a server has accepted the certificate with an id."""
+        self.identity = identity
+        self._has_seen = has_seen
 
     @property
     def ca_pem(self) -> bytes:
         """The cluster's CA certificate in PEM."""
-        return self._certificate_authority.certificate.public_bytes(serialization.Encoding.PEM)
+        return derive_cluster_ca(self.identity.versions("ca").active).certificate
 
     @property
     def kubelet_ca_pem(self) -> bytes:
-        """The certificate of the CA that signs kubelet serving certificates, in PEM."""
-        return derive_kubelet_ca(self._secret).certificate
+        """The certificates of the CAs of kubelet serving certificates, in PEM."""
+        return self.identity.kubelet_ca_bundle.encode()
 
     @property
     def ca_fingerprint(self) -> str:
         """The fingerprint of the CA certificate, which is part of each join token."""
-        return fingerprint_of(self._certificate_authority.certificate)
+        return ca_fingerprint_of(derive_cluster_ca(self.identity.versions("ca").active))
 
     def sign(self, node: str, request: str, now: datetime, generation: int = 0) -> str:
         """Issue a node's client certificate for the key of a CSR. Raises `StatusError`."""
@@ -100,7 +108,8 @@ class NodeCertificateSigner:
         leaf = LeafRequest(
             f"{NODE_USER_PREFIX}{node}", hosts, server=True, client=False, groups=(NODES_GROUP,)
         )
-        return _sign_node_csr(derive_kubelet_ca(self._secret).signer(), leaf, request, now)
+        ca = derive_kubelet_ca(self.identity.versions("ca").active)
+        return _sign_node_csr(ca.signer(), leaf, request, now)
 
     def csr_key_matches_certificate(
         self, node: str, request: str, previous: str, generation: int = 0
@@ -108,10 +117,13 @@ class NodeCertificateSigner:
         """Return whether a CSR has the same key as `previous`, an earlier certificate of a node.
 
         One of an earlier generation is that of a retired machine, and proves nothing.
+        One of an earlier CA could be forged, so it counts only if it was in use.
         """
         try:
             certificate = read_certificates(previous.encode())[0]
-            certificate.verify_directly_issued_by(self._certificate_authority.certificate)
+            der = certificate.public_bytes(serialization.Encoding.DER)
+            if not self._has_seen(credential_id(der)):
+                certificate.verify_directly_issued_by(self._certificate_authority.certificate)
             key = read_csr(request.encode()).public_key()
         except (InvalidSignature, ValueError, TypeError):
             return False
@@ -120,9 +132,9 @@ class NodeCertificateSigner:
         is_current = generation_of(certificate) >= generation
         return is_node and is_current and key == certificate.public_key()
 
-    @cached_property
+    @property
     def _certificate_authority(self) -> CertificateAuthority:
-        return derive_cluster_ca(self._secret).signer()
+        return self.identity.client_ca.signer()
 
 
 def _is_in_any_cidr(address: IPv4Address | IPv6Address, cidrs: Sequence[str]) -> bool:

@@ -47,7 +47,7 @@ class TokenSigningKey:
             serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
         )
         digest = hashlib.sha256(public).digest()
-        self._id = base64.urlsafe_b64encode(digest).decode().rstrip("=")
+        self.id = base64.urlsafe_b64encode(digest).decode().rstrip("=")
         private = key.private_bytes(
             serialization.Encoding.PEM,
             serialization.PrivateFormat.PKCS8,
@@ -55,21 +55,33 @@ class TokenSigningKey:
         )
         key_type = RSAKey if isinstance(key, rsa.RSAPrivateKey) else ECKey
         self._key: RSAKey | ECKey = key_type.import_key(
-            private, {"use": "sig", "kid": self._id, "alg": self._algorithm}
+            private, {"use": "sig", "kid": self.id, "alg": self._algorithm}
         )
+        self._trusted = {self.id: self._key}
+        self.is_rotated = False
+        """Whether tokens of another key may be the cluster's own."""
+
+    def use(self, keys: Sequence[TokenSigningKey]) -> None:
+        """Sign with the first of these keys from now on, and accept the tokens of all of them."""
+        self._trusted = {key.id: key._key for key in keys}  # noqa: SLF001 - the same class
+        self.id, self._key, self.is_rotated = keys[0].id, self._trusted[keys[0].id], True
+
+    def trusts(self, key_id: str) -> bool:
+        """Return whether tokens of the key with this id are accepted."""
+        return key_id in self._trusted
 
     def sign(self, claims: dict[str, Any]) -> str:
         """Return a signed JWT with these claims."""
-        header = {"alg": self._algorithm, "kid": self._id}
+        header = {"alg": self._algorithm, "kid": self.id}
         return jwt.encode(header, claims, self._key, [self._algorithm])
 
     def is_token_signature_valid(self, token: Jwt) -> bool:
-        """Return whether a token has a valid signature by this key."""
-        return token.key_id == self._id and token.is_signed_by(self._key)
+        """Return whether a token has a valid signature by a trusted key."""
+        return self.trusts(token.key_id) and token.is_signed_by(self._trusted[token.key_id])
 
     def public_jwks(self) -> dict[str, Any]:
-        """Return the public key as a JWKS."""
-        return {"keys": [self._key.as_dict(private=False)]}
+        """Return the public keys as a JWKS."""
+        return {"keys": [key.as_dict(private=False) for key in self._trusted.values()]}
 
     def openid_configuration(self, address: str) -> dict[str, Any]:
         """Return the OpenID discovery document, for the API at `address`."""

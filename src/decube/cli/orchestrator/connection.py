@@ -159,7 +159,7 @@ def find_kubeconfig_in_data_dir(data_dir: Path) -> Path:
 def _discover_kubernetes_api(client: "RestClient") -> tuple[Connection, Path | None]:
     """Discover a server's Kubernetes API, and its admin kubeconfig if this user is the owner."""
     from decube.client.kubernetes.kubeconfig import has_ca
-    from decube.client.servers import read_connection_details
+    from decube.client.servers import read_connection_details, trusted_cas
 
     try:
         details = read_connection_details(client)
@@ -172,7 +172,7 @@ def _discover_kubernetes_api(client: "RestClient") -> tuple[Connection, Path | N
     for entry in details.get("servers", ()):
         address = entry["kubernetes_address"]
         servers[address if entry["name"] in servers else entry["name"]] = address
-    connection = Connection(client, details["address"], details["certificate_authority"], servers)
+    connection = Connection(client, details["address"], trusted_cas(details), servers)
     connection = connection._replace(virtual_address=details.get("virtual_address", ""))
     # Through a tunnel or a mapped port, a file at that path belongs to another server.
     file = Path(details["kubeconfig"])

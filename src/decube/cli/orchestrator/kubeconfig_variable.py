@@ -118,7 +118,7 @@ def _is_cluster_of(client: "RestClient", cluster: "ClusterLocation") -> bool:
 
     The CA alone does not tell: a copy that was restored from a snapshot has the same one.
     """
-    from decube.client.servers import is_loopback_url, read_connection_details
+    from decube.client.servers import is_loopback_url, read_connection_details, share_a_ca
 
     mount = client.destination.base + KUBERNETES_MOUNT
     if any(url + mount in cluster.urls for url in client.urls):
@@ -129,7 +129,7 @@ def _is_cluster_of(client: "RestClient", cluster: "ClusterLocation") -> bool:
         return _is_cluster_of_old_server(client, cluster)
     if not _has_ca(details):
         raise unexpected_response("the JSON of another API")  # many programs use port 8080
-    if cluster.ca.strip() != details["certificate_authority"].encode().strip():
+    if not share_a_ca(cluster.ca.strip(), details["certificate_authority"].encode().strip()):
         return False
     listed = [details["address"]]
     listed += [entry["kubernetes_address"] for entry in details.get("servers", ())]

@@ -24,6 +24,7 @@ import msgspec
 from decube.client.destination import Destination, FailoverList, ServerAddress
 from decube.client.kubernetes.credentials import BasicCredentials, TokenFile, validate_token
 from decube.client.kubernetes.kubeconfig_entries import Context, Entry, open_context
+from decube.client.servers import share_a_ca
 from decube.kit.crypto.pem import load_pem_pair
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import Invalid
@@ -103,7 +104,7 @@ def locate_cluster(files: Path | str) -> ClusterLocation:
 def has_ca(file: Path, ca: str) -> bool:
     """Return whether the current cluster of a kubeconfig has this CA, given in PEM."""
     try:
-        return read_cluster(file)[1] == ca.encode()
+        return share_a_ca(read_cluster(file)[1], ca.encode())
     except Invalid:
         return False
 

@@ -134,7 +134,7 @@ class IngressCertificateController(ObjectController[Namespace]):
         now, extra = context.clock.now(), {}
         if request.issuer == https.CLUSTER_CA:
             progress = self._issue_if_due(request, secret, now)
-            extra = {"ca.crt": self._identity.ca.certificate.decode()}
+            extra = {"ca.crt": self._identity.ca_bundle}
         elif account := read_account(snapshot):
             name = request.record_name(uid_of(namespace), account.settings.directory)
             job = Job(name, request.hosts, _traefik_addresses(snapshot), account, namespace)
@@ -159,6 +159,7 @@ class IngressCertificateController(ObjectController[Namespace]):
                     leaf.issuer == authority.certificate.subject
                     and sorted(certificate_info(leaf).names) == request.hosts
                     and not summarize_certificate(chain).validity.needs_renewal(now)
+                    and secret_value(secret, "ca.crt") == self._identity.ca_bundle.encode()
                 ):
                     return Progress("", "", None, next_s)
         wish = LeafRequest("DeCube Ingress", request.hosts, server=True, client=False)

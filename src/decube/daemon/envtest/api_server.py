@@ -12,7 +12,7 @@ import structlog
 
 from decube.access.control import AccessControl
 from decube.apiserver.http.limits import CONNECTION_LIMITS
-from decube.apiserver.identity.files import ClusterSecretAndCa, derive_cluster_ca
+from decube.apiserver.identity.cluster import ClusterIdentity, derive_cluster_ca
 from decube.apiserver.identity.token_key import ISSUER, TokenSigningKey
 from decube.client.destination import ServerAddress
 from decube.config.listeners import ConfiguredFile, ListenerTls
@@ -70,7 +70,7 @@ async def serve_api(
     part = KubernetesControlPlanePart(
         store,
         # envtest does not write the CA to a file. Go's clients can trust the certificate itself.
-        ClusterSecretAndCa(secret, certificate.material.certificate_pem.decode()),
+        ClusterIdentity(secret, foreign_ca_pem=certificate.material.certificate_pem.decode()),
         FlagGuard(access, flags),
         drain,
         encryption=Encryption([secret], "envtest"),

@@ -87,12 +87,14 @@ class ClusterStage:
             await cancel_and_wait(checks, running)
 
     async def run(self) -> None:
-        """Follow the list, and return when this server has been removed from it."""
+        """Follow the list, and return when this server was removed, or has new peer secrets."""
         while True:
             with suppress(DecubeError):  # other parts report a store that is down
                 await self._registry.synchronize()
                 self.waits_for = await self._describe_missing_members()
             if self._registry.state.own not in self._registry.servers:
+                return
+            if self._registry.must_restart:
                 return
             await self._clock.sleep(_POLL_S)
 

@@ -62,7 +62,9 @@ def plan_own_member(settings: Settings, state: ServerState, directory: Path) -> 
     from decube.daemon.backends.local_member import LocalMember  # noqa: PLC0415
 
     settings = resolve_settings(settings, replace(state, backend="cluster"))
-    cluster = replace(settings.cluster, secret=state.peer_secret, previous_secret="")
+    cluster = replace(
+        settings.cluster, secret=state.peer_secret, previous_secret=state.other_peer_secret
+    )
     local = LocalMember(peer_address(state.own), state.own.name)
     plan = plan_member(replace(settings, cluster=cluster), local, directory)
     member = plan.options.member

@@ -1,7 +1,7 @@
 """Keeps the list of servers and the cluster secret the same on all servers.
 
 Each server needs both in files before it can open the store, and the store carries changes between
-them. Its two rows are encrypted with the peer secret, which no snapshot contains. So they reveal no
+them. Its rows are encrypted with the peer secret, which no snapshot contains. So they reveal no
 secret, and the rows of another cluster, after the restore of its snapshot, are ignored. A single
 server writes none.
 """
@@ -18,15 +18,24 @@ from msgspec.structs import replace
 from decube.daemon.growth.member import cluster_size, peer_url
 from decube.daemon.node_state import ServerGrant
 from decube.installation.server_list import with_moved_server, write_server_state
+from decube.keyring.row import secret_id
 from decube.keyring.secret_file import SecretLines
 from decube.keyring.sources import (
     SECRET_FILE,
     confirm_recorded_secret,
+    new_secret,
     read_secret_lines,
     write_secrets,
 )
 from decube.kit.crypto.encryption import Encryption, UnknownSecret, UnreadableValue
-from decube.kit.errors import AlreadyExists, Exhausted, Invalid, Unavailable, system_reason
+from decube.kit.errors import (
+    AlreadyExists,
+    Conflict,
+    Exhausted,
+    Invalid,
+    Unavailable,
+    system_reason,
+)
 from decube.kit.net.addresses import Address
 from decube.model.joining import MEMBERS_MIN, SERVERS_MAX, Server, ServerList
 from decube.store.types import KeyRange, Put, RangeRequest, Txn, has_revision
@@ -36,11 +45,13 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.installation.server_list import ServerState
+    from decube.keyring.rotation import Rotation
     from decube.store.protocol import Store
 
 _Value = TypeVar("_Value")
 _LIST_KEY: Final = b"/decube/servers/list"
 _SECRETS_KEY: Final = b"/decube/servers/secrets"
+_NEXT_KEY: Final = b"/decube/servers/next-peer-secret"
 _TRIES_MAX: Final = 16
 THIRD_NEEDED: Final = (
     "a third server is needed: run the command of `decube nodes token create --as server` on "
@@ -58,7 +69,9 @@ class ServerRegistry:
         self.remove_server: Callable[[str, bool], Awaitable[object]] | None = None
         """Set by the stage. Its arguments are the name, and whether it is a dry run."""
         self._directory = directory
-        self._encryption = Encryption((state.peer_secret,), "decube.servers")
+        self.must_restart = False
+        """Whether the state has other peer secrets than the running etcd member."""
+        self._encryption = Encryption(_peer_secrets(state), "decube.servers")
 
     @property
     def servers(self) -> tuple[Server, ...]:
@@ -69,6 +82,42 @@ class ServerRegistry:
     def hosts(self) -> tuple[str, ...]:
         """The hosts of all servers."""
         return tuple(server.host for server in self.servers)
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The names of all servers."""
+        return tuple(server.name for server in self.servers)
+
+    @property
+    def peer_secret_id(self) -> str:
+        """The id of the peer secret in use."""
+        return secret_id(self.state.peer_secret)
+
+    def has_peer_secrets_of(self, rotation: Rotation) -> bool:
+        """Return whether this server runs with the peer secrets of a rotation's phase."""
+        is_old, has_other = self.peer_secret_id == rotation.old, bool(self.state.other_peer_secret)
+        by_phase = {
+            "trust": has_other or not is_old,
+            "issue": not is_old,
+            "distrust": not has_other,
+        }
+        return not self.must_restart and by_phase.get(rotation.phase, True)
+
+    async def use_peer_secrets_of(self, rotation: Rotation) -> None:
+        """Take the next step of a rotation. With an etcd member, the server then restarts."""
+        if self.must_restart:
+            return
+        current, other = self.state.peer_secret, self.state.other_peer_secret
+        if not other:
+            # The row of an earlier rotation is unreadable by now, and is replaced.
+            other = await self._update_encrypted(_NEXT_KEY, str, lambda new: new or new_secret())
+            self.save(other_peer_secret=other)
+        elif self.peer_secret_id == rotation.old:
+            self.save(peer_secret=other, other_peer_secret=current)
+        else:
+            self.save(other_peer_secret="")
+        self._encryption.use(_peer_secrets(self.state))
+        self.must_restart = self.state.backend == "cluster"
 
     def save(self, **fields: object) -> None:
         """Change fields of the state in `servers.json`. Raises `Denied`."""
@@ -81,6 +130,8 @@ class ServerRegistry:
 
         A dry run assumes that the server named `without` has been removed.
         """
+        if self.state.other_peer_secret:
+            raise Conflict("etcd's CA is being replaced: see `decube keyring status`")
         await self.synchronize()
         others = (listed for listed in self.servers if listed.name != without)
         servers = _add_server(self.state.server_list.with_servers(*others), server)
@@ -211,6 +262,10 @@ class ServerRegistry:
             if (await self.store.txn(write)).succeeded:
                 return
         raise Unavailable("other servers are changing the list of servers: try again")
+
+
+def _peer_secrets(state: ServerState) -> tuple[str, ...]:
+    return tuple(filter(None, (state.peer_secret, state.other_peer_secret)))
 
 
 def _add_server(current: ServerList, server: Server) -> ServerList:

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.apiserver.app import KubernetesApi
+    from decube.apiserver.identity.ledger import CredentialLedger
     from decube.config.settings import Settings
     from decube.images.server.service import ImageService
     from decube.serving.rest.asgi import Message, Receive, Scope, Send
@@ -39,7 +40,9 @@ class PeerFileServer:
         data_directory: Path,
         settings: Settings,
         images: Callable[[], ImageService],
+        ledger: CredentialLedger,
     ) -> None:
+        self._ledger = ledger
         self._images = images
         self._settings = settings
         self._api = api
@@ -52,7 +55,7 @@ class PeerFileServer:
 
     async def _serve_peer(self, scope: Scope, receive: Receive, send: Send) -> None:
         try:
-            _require_server(certificate_of(scope))
+            self._ledger.check_certificate(_require_server(certificate_of(scope)))
             status, body = HTTPStatus.OK.value, await self._execute(await _read_request(receive))
         except DecubeError as error:
             status, body = status_codes_for_error(error).http_status, error.message.encode()
@@ -81,9 +84,10 @@ class PeerFileServer:
                 return encode(await respond_to_probe(self._settings, request))
 
 
-def _require_server(certificate: bytes | None) -> None:
+def _require_server(certificate: bytes | None) -> bytes:
     if certificate is None or not _is_server_certificate(certificate):
         raise Denied("only the servers of this cluster may read each other's files")
+    return certificate
 
 
 @lru_cache(maxsize=16)

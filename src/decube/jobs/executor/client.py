@@ -96,6 +96,11 @@ class ExecutorClient:
         path = f"{self._path}/sessions"
         return await self._post(path, registration, _SESSION_DECODER, _TIMEOUT_S)
 
+    async def confirm_trust(self, generation: int) -> None:
+        """Tell a rotation of the CA that this executor trusts the new one."""
+        body = _encode({"generation": generation})
+        await self._send_request("POST", f"{self._path}/trust", body, _TIMEOUT_S)
+
     async def end(self, session: str) -> None:
         """End the executor's session. The server treats unreported runs as not started."""
         path = f"{self._path}/sessions/{quote(session, safe='')}"

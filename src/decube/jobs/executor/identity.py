@@ -22,7 +22,7 @@ from msgspec.structs import replace
 
 from decube.client.kubernetes.kubeconfig_file import encode_pem_data, kubeconfig_of
 from decube.client.routes import KUBERNETES_MOUNT
-from decube.client.servers import is_loopback_url
+from decube.client.servers import is_loopback_url, share_a_ca
 from decube.jobs.executor.runtimes.interface import attempt_key, result_without_job
 from decube.jobs.executor.supervisor.directories import RunDirectory
 from decube.jobs.protocol import TOKEN_VARIABLE, RunCluster
@@ -43,7 +43,7 @@ _SERVICE_URL: Final = "https://kubernetes.default.svc"
 _log = structlog.get_logger("decube.executor")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(slots=True, kw_only=True)
 class ServerAccess:
     """How an executor reaches the REST API, and what of that its jobs can use too.
 
@@ -75,7 +75,7 @@ class ServerAccess:
         current = self.urls()[0]
         servers = sorted(cluster.servers, key=lambda server: server.address != current)
         direct = [server for server in servers if self._is_reachable(server.kubernetes_address)]
-        if self.pods_ca_pem.strip() == cluster.ca_pem.strip() and len(direct) != 1:
+        if share_a_ca(self.pods_ca_pem.strip(), cluster.ca_pem.strip()) and len(direct) != 1:
             return _SERVICE_URL, cluster.ca_pem
         rest = next(iter(self.rest_urls(cluster)), "")
         # Behind a load balancer or NAT, only the executor's own way is known to work.

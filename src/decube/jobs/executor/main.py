@@ -112,6 +112,7 @@ async def _run_executors(
         labels = {"runtime": options.runtime, **options.labels}
         info = ExecutorInfo(instance + suffix, labels, options.capacity, options.runtime, features)
         client = ExecutorClient(http, token, options.name + suffix)
+        servers.confirmations.append(client.confirm_trust)
         executors.append(ExecutorWorker(client, runtime, info, runtime.recent.by_run))
     signals = 0
 

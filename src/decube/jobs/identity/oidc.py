@@ -18,7 +18,7 @@ from decube.model.names import quoted
 from decube.model.run_tokens import acting_run_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from joserfc.jwk import ECKey
 
@@ -44,14 +44,16 @@ class OidcToken(msgspec.Struct, frozen=True):
 
 
 class OidcIssuer:
-    """Signs tokens with a key that all servers derive from the `secret` that they share."""
+    """Signs tokens with a key that all servers derive from the first of the shared `secrets`."""
 
-    def __init__(self, url: str, secret: Callable[[], str], clock: Clock, ids: Ids) -> None:
+    def __init__(
+        self, url: str, secrets: Callable[[], Sequence[str]], clock: Clock, ids: Ids
+    ) -> None:
         self.url = url
-        self._secret = secret
+        self._secrets = secrets
         self._clock = clock
         self._ids = ids
-        self._key: ECKey | None = None
+        self._keys: dict[str, ECKey] = {}
 
     async def issue(self, user: User, audience: str) -> OidcToken:
         """Sign a token for the run that has authenticated as `user`. Raises `Invalid`."""
@@ -87,19 +89,21 @@ class OidcIssuer:
             "workflow_run": run.workflow,
             "step": run.step,
         }
-        key = await self._signing_key()
+        key = (await self._trusted_keys())[0]
         from joserfc import jwt  # noqa: PLC0415 - loaded with the key
 
         return OidcToken(jwt.encode({"alg": ALGORITHM, "kid": key.kid}, claims, key), claims)
 
-    async def public_key(self) -> dict[str, Any]:
-        """Return the key that verifies the tokens, as a JWK."""
-        return dict((await self._signing_key()).as_dict(private=False))
+    async def public_keys(self) -> list[dict[str, Any]]:
+        """Return the keys that verify the tokens, as JWKs: two during a rotation."""
+        return [dict(key.as_dict(private=False)) for key in await self._trusted_keys()]
 
-    async def _signing_key(self) -> ECKey:
-        if self._key is None:
-            self._key = await asyncio.to_thread(_derive_signing_key, self._secret())
-        return self._key
+    async def _trusted_keys(self) -> list[ECKey]:
+        secrets = self._secrets()
+        for secret in secrets:
+            if secret not in self._keys:
+                self._keys[secret] = await asyncio.to_thread(_derive_signing_key, secret)
+        return [self._keys[secret] for secret in secrets]
 
 
 def _derive_signing_key(secret: str) -> ECKey:

@@ -76,4 +76,4 @@ class OidcRoutes:
     @get("/oidc/jwks", PUBLIC_ROUTE)
     async def get_oidc_keys(self) -> OidcKeys:
         """Read the public keys for the OIDC tokens of runs."""
-        return OidcKeys([await self._issuer.public_key()] if self._has_accounts() else [])
+        return OidcKeys(await self._issuer.public_keys() if self._has_accounts() else [])

@@ -25,7 +25,7 @@ from decube.kit.errors import Conflict, Corrupt, NotFound
 from decube.model.run_tokens import RUN_TOKEN_PREFIX, ActingRun
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Sequence
 
     from decube.jobs.definitions.account_policy import AccountPolicy
     from decube.jobs.runs.types import Run
@@ -43,18 +43,18 @@ _CONFIRMATION_POLLS_MAX: Final = 20
 
 
 class RunTokens:
-    """Issues and authenticates tokens. `secret` returns the one that all servers share."""
+    """Issues and authenticates tokens. `secrets` returns the trusted ones; the first signs."""
 
     def __init__(
         self,
         policy: AccountPolicy,
-        secret: Callable[[], str],
+        secrets: Callable[[], Sequence[str]],
         get_run: Callable[[str], Awaitable[Run]],
         get_job: Callable[[str], Awaitable[Job]],
         clock: Clock,
     ) -> None:
         self._policy = policy
-        self._secret = secret
+        self._secrets = secrets
         self._get_run = get_run
         self._get_job = get_job
         self._clock = clock
@@ -70,7 +70,8 @@ class RunTokens:
         is_pending = status.state == "PENDING"
         if is_pending and spec.secret_names:
             await self._require_unchanged_account(run)
-        return self._token_of(run.metadata.name, status.attempt + is_pending, _digest(state.uid))
+        attempt = status.attempt + is_pending
+        return _token_of(self._secrets()[0], run.metadata.name, attempt, _digest(state.uid))
 
     def cluster_of(self, run: Run) -> RunCluster | None:
         """Return how a run reaches the cluster; None if it cannot, so that it does not start."""
@@ -84,8 +85,9 @@ class RunTokens:
     async def authenticate(self, token: str) -> User:
         """Return the user of a token. Raises `Unauthenticated` and `Unavailable`."""
         parts = _TOKEN.fullmatch(token)
-        if parts is None or not hmac.compare_digest(
-            token, self._token_of(parts[1], int(parts[2]), parts[3])
+        if parts is None or not any(
+            hmac.compare_digest(token, _token_of(secret, parts[1], int(parts[2]), parts[3]))
+            for secret in self._secrets()
         ):
             raise token_error("it is not the token of a run of this cluster")
         run = await self._active_run(parts[1], int(parts[2]))
@@ -141,10 +143,11 @@ class RunTokens:
             f"{run.spec.parent or run.metadata.name}` starts the run again"
         )
 
-    def _token_of(self, run_id: str, attempt: int, account: str) -> str:
-        key = hmac.digest(self._secret().encode(), _PURPOSE, "sha256")
-        signed = f"{RUN_TOKEN_PREFIX}{run_id}_{attempt}_{account}"
-        return f"{signed}_{hmac.digest(key, signed.encode(), 'sha256').hex()}"
+
+def _token_of(secret: str, run_id: str, attempt: int, account: str) -> str:
+    key = hmac.digest(secret.encode(), _PURPOSE, "sha256")
+    signed = f"{RUN_TOKEN_PREFIX}{run_id}_{attempt}_{account}"
+    return f"{signed}_{hmac.digest(key, signed.encode(), 'sha256').hex()}"
 
 
 def _why_inactive(run: Run, attempt: int, now_s: float) -> str:

@@ -132,7 +132,7 @@ def _deterministic_root_ca(name: str, key: ec.EllipticCurvePrivateKey) -> PemKey
     return PemKeyPair(_certificate_pem(signed), key_pem(key))
 
 
-@lru_cache(maxsize=8)
+@lru_cache(maxsize=16)
 def derive_key(purpose: bytes, secret: str) -> ec.EllipticCurvePrivateKey:
     """Derive a P-256 key from a secret with scrypt, salted with `purpose`. It is cached."""
     digest = hashlib.scrypt(secret.encode(), salt=purpose, n=1 << 14, r=8, p=1, dklen=48)

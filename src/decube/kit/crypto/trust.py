@@ -12,7 +12,8 @@ import ssl
 import sys
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Any, Final, Self
+from weakref import WeakSet
 
 _SYSTEM_BUNDLES: Final = (
     "/etc/ssl/certs/ca-certificates.crt",
@@ -20,6 +21,36 @@ _SYSTEM_BUNDLES: Final = (
     "/etc/ssl/ca-bundle.pem",
     "/etc/ssl/cert.pem",
 )
+_replaced_contexts: Final[WeakSet[ssl.SSLContext]] = WeakSet()
+
+
+class ReplaceableContext(ssl.SSLContext):
+    """A client's context whose CAs and certificate can be replaced. OpenSSL can only add a CA."""
+
+    def __new__(cls, current: ssl.SSLContext) -> Self:  # noqa: ARG004 - for `__init__`
+        """Create it without CAs of its own."""
+        return super().__new__(cls, ssl.PROTOCOL_TLS_CLIENT)
+
+    def __init__(self, current: ssl.SSLContext) -> None:
+        self._current = current
+
+    def replace(self, context: ssl.SSLContext) -> None:
+        """Use another context for new connections, and keep pools from reusing the earlier ones."""
+        _replaced_contexts.add(self._current)
+        self._current = context
+
+    def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:  # noqa: ANN401
+        """Start a connection of asyncio."""
+        return self._current.wrap_bio(*arguments, **options)
+
+    def wrap_socket(self, *arguments: Any, **options: Any) -> ssl.SSLSocket:  # noqa: ANN401
+        """Start a blocking connection."""
+        return self._current.wrap_socket(*arguments, **options)
+
+
+def is_replaced(context: ssl.SSLContext) -> bool:
+    """Return whether a `ReplaceableContext` has stopped using a context."""
+    return context in _replaced_contexts
 
 
 def client_context(ca_pem: str | None = None, *, ca_file: Path | None = None) -> ssl.SSLContext:

@@ -9,7 +9,7 @@ from contextlib import ExitStack
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, cast
 
-from decube.kit.crypto.trust import client_context
+from decube.kit.crypto.trust import client_context, is_replaced
 from decube.kit.http.messages import (
     HEAD_BYTES_MAX,
     Headers,
@@ -63,6 +63,7 @@ class Connection(asyncio.StreamReaderProtocol):
         self.on_close: Callable[[Connection], None] | None = None
         self._has_unread_body = False
         self._keeps_alive = False
+        self._tls: ssl.SSLContext | None = None
         self._reset: ConnectionError | None = None
 
     @property
@@ -74,7 +75,8 @@ class Connection(asyncio.StreamReaderProtocol):
     def is_reusable(self) -> bool:
         """Whether the last response was read completely, and the server accepts another request."""
         is_complete = self._keeps_alive and not self._has_unread_body
-        return is_complete and self.is_open and self._reader.is_idle
+        is_outdated = self._tls is not None and is_replaced(self._tls)
+        return is_complete and self.is_open and self._reader.is_idle and not is_outdated
 
     def has_pending_input(self) -> bool:
         """Return whether the socket has bytes or an end that the event loop has not read yet."""
@@ -143,6 +145,8 @@ class Connection(asyncio.StreamReaderProtocol):
         """Enable TCP keepalive."""
         super().connection_made(transport)
         self.transport = cast("asyncio.Transport", transport)
+        if session := transport.get_extra_info("ssl_object"):
+            self._tls = session.context
         sock = transport.get_extra_info("socket")
         enable_keepalive(sock, _DEAD_PEER_TIMEOUT_S // 2, _DEAD_PEER_TIMEOUT_S // 4)
         _set_user_timeout(sock, _DEAD_PEER_TIMEOUT_S)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
-    from decube.apiserver.identity.files import ClusterSecretAndCa
+    from decube.apiserver.identity.cluster import ClusterIdentity
     from decube.apiserver.identity.token_key import TokenSigningKey
     from decube.orchestrator.api_servers import PeerApiServerTracker
     from decube.orchestrator.options import ChartOptions
@@ -15,6 +15,6 @@ class ChartConfig(NamedTuple):
     """What the controller needs of its server."""
 
     options: ChartOptions
-    identity: ClusterSecretAndCa
+    identity: ClusterIdentity
     token_key: TokenSigningKey
     servers: PeerApiServerTracker

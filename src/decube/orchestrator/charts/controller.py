@@ -252,7 +252,7 @@ class HelmChartController(CustomQueueController[ObjectKey]):
             namespace=spec.get("targetNamespace") or namespace,
             name=name,
             server=f"https://{Address(*self._config.servers.own)}",
-            ca_pem=self._config.identity.ca_pem,
+            ca_pem=self._config.identity.ca_bundle,
             token=key.sign(claims),
             directory=self._config.options.directory,
         )
