@@ -26,6 +26,7 @@ from decube.jobs.api.rest.secrets import SecretRoutes
 from decube.jobs.api.rest.shared_secrets import SharedSecretRoutes
 from decube.jobs.api.rest.steps import StepRoutes
 from decube.jobs.api.rest.triggers import DeliveryRoutes, TriggerRoutes
+from decube.jobs.api.rest.trust import TrustRoutes
 from decube.jobs.api.services import JobServices
 from decube.jobs.artifacts.retention import FileRetention
 from decube.jobs.artifacts.service import ArtifactService
@@ -289,6 +290,7 @@ class JobsPart(Part):
             StepRoutes(services),
             ExecutorRoutes(services.dispatcher, streams),
             ExecutorLabelRoutes(self._needs.store),
+            TrustRoutes(self._needs.store, self._clock),
             ScheduleRoutes(services.schedules),
             TriggerRoutes(services.triggers),
             self._sources.routes,

@@ -35,6 +35,9 @@ PURPOSES: Final[Mapping[KeyName, str]] = {
 }
 NODE_KEYS: Final[tuple[KeyName, ...]] = ("ca", "tokens")
 """The keys whose phases agents must follow."""
+RECORDS_PREFIX: Final = b"/decube/kubernetes/key-rotation/"
+"""The rows in which servers and executors report on running rotations."""
+EXECUTOR_CONFIRMATIONS: Final = RECORDS_PREFIX + b"executors/"
 TRUST_PATH: Final = "/decube/v1/authorities"
 """The public path of `TrustedCas` on the Kubernetes port."""
 
@@ -59,6 +62,13 @@ class TrustedCas(msgspec.Struct, frozen=True, kw_only=True):
     client_issuer: str
     fingerprints: tuple[str, ...]
     replaced: tuple[str, ...]
+
+
+class Confirmation(msgspec.Struct, frozen=True):
+    """The generation that a node or an executor has applied, and when."""
+
+    generation: int = 0
+    applied_s: float = 0.0
 
 
 class Dependent(msgspec.Struct, frozen=True):

@@ -38,6 +38,8 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "decube snapshots create  ": "its `...` stands for the flags of the reader's own etcd",
     },
     "client.md": {"": "it needs a laptop; see tests/integration/packaging/test_client_wheel.py"},
+    "compose.md": {"": "it pulls images; see tests/integration/containers/test_deploy.py"},
+    "key-rotation.md": {"": "tests/integration/daemon/test_key_rotation.py has its server"},
     "cluster.md": {
         "decube cluster certs init": "it is for three machines with systemd",
         "sudo": "it is for three machines with systemd",

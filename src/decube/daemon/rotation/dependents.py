@@ -21,7 +21,7 @@ from decube.apiserver.identity.cluster import ca_name_of, derive_cluster_ca
 from decube.apiserver.identity.ingress import derive_ingress_ca
 from decube.apiserver.identity.token_key import derive_token_signing_key
 from decube.daemon.rotation import records
-from decube.daemon.rotation.records import Confirmation, ServerReport, read_rows
+from decube.daemon.rotation.records import ServerReport, read_rows
 from decube.keyring.keys import JOBS, KUBERNETES
 from decube.keyring.row import decode_keyring_ids, read_keyring_row
 from decube.keyring.values import list_encrypted_values
@@ -32,7 +32,12 @@ from decube.kube.metadata import annotations_of, is_terminating, labels_of, name
 from decube.kube.nodes import ready_condition_status
 from decube.kube.service_accounts import ROOT_CA_CONFIG_MAP, TOKEN_SECRET_TYPE
 from decube.model import https
-from decube.model.key_rotation import Dependent, applied_annotation
+from decube.model.key_rotation import (
+    EXECUTOR_CONFIRMATIONS,
+    Confirmation,
+    Dependent,
+    applied_annotation,
+)
 from decube.objects.kind import ROOT
 
 if TYPE_CHECKING:
@@ -158,7 +163,7 @@ class DependentFinder:
 
     async def _find_clients_of_old_ca(self) -> list[Dependent]:
         nodes = await self._listers.list_objects(NODES)
-        confirmed = await read_rows(self._context.store, records.EXECUTORS, Confirmation)
+        confirmed = await read_rows(self._context.store, EXECUTOR_CONFIRMATIONS, Confirmation)
         found = [*self._find_nodes(nodes), *await self._find_executors(confirmed)]
         since_s = max((row.applied_s for row in confirmed.values()), default=0.0)
         found += await self._find_runs(max(since_s, self._rotation.changed_s), "the old CA")
@@ -227,7 +232,7 @@ class DependentFinder:
             return []  # The REST port has another CA, or none.
         generation = self._rotation.generation
         done = {name for name, row in confirmed.items() if row.generation == generation}
-        connected = (await read_rows(store, records.SESSIONS, msgspec.Raw)).keys()
+        connected = (await read_rows(store, f"{ROOT}executors/".encode(), msgspec.Raw)).keys()
         tokens = await read_rows(store, TOKENS.scope().key, Token)
         users = (token.spec.user for token in tokens.values())
         named = {

@@ -15,7 +15,6 @@ import structlog
 from msgspec.structs import replace
 
 from decube.apiserver.identity.cluster import ca_fingerprint_of, derive_cluster_ca
-from decube.daemon.rotation import records
 from decube.daemon.rotation.dependents import DependentFinder
 from decube.keyring.rotation import Rotation
 from decube.keyring.row import secret_id
@@ -28,7 +27,7 @@ from decube.kube.errors import StatusError
 from decube.kube.kinds import NODES
 from decube.kube.metadata import annotations_of, key_of, with_annotations
 from decube.model.joining import MEMBERS_MIN
-from decube.model.key_rotation import PHASES, requested_annotation
+from decube.model.key_rotation import PHASES, RECORDS_PREFIX, requested_annotation
 from decube.registry.options import WriteOptions
 from decube.store.types import Delete, KeyRange, Txn
 
@@ -215,4 +214,4 @@ async def _ask_nodes(context: RotationContext, name: KeyName, rotation: Rotation
 
 
 async def _delete_records(context: RotationContext) -> None:
-    await context.store.txn(Txn(success=(Delete(KeyRange.prefix(records.ROOT)),)))
+    await context.store.txn(Txn(success=(Delete(KeyRange.prefix(RECORDS_PREFIX)),)))

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 from functools import cached_property
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 import structlog
@@ -15,7 +15,6 @@ import structlog
 from decube.access.permissions import Permission
 from decube.access.users import ANONYMOUS
 from decube.client.routes import KEYRING
-from decube.daemon.rotation import records
 from decube.daemon.rotation.follower import POLL_S, RotationFollower
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict, DecubeError, Invalid
@@ -28,7 +27,6 @@ from decube.serving.part import Part, Task
 from decube.serving.problem_source import ProblemSource
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.routing import STORE_ERRORS, RestRoutes, RestStreams, get, post
-from decube.store.types import Put, Txn, has_revision
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -49,12 +47,6 @@ class RotationRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     keys: tuple[KeyName, ...] = ()
     all: bool = False
     ignore: tuple[Ignorable, ...] = ()
-
-
-class TrustConfirmation(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The `rotation_generation` of the CAs that an executor has saved."""
-
-    generation: Annotated[int, msgspec.Meta(ge=1, le=1 << 31)]
 
 
 class KeyRotationPart(Part):
@@ -123,24 +115,6 @@ class KeyRotationPart(Part):
             raise Conflict(f"{idle[0]} is not being replaced", hint="see `decube keyring status`")
         await leader.ignore_dependents(self._context, names, body.ignore)
         return await status.read_status(self._context)
-
-    @post(
-        "/api/v1/executors/{name}/trust",
-        needs("update", "executors/work", name="name"),
-        example={"generation": 3},
-        errors=(409, *STORE_ERRORS),
-    )
-    async def confirm_executor_trust(self, name: str, body: TrustConfirmation) -> TrustConfirmation:
-        """Confirm that an executor trusts the CAs of a rotation's phase."""
-        rotation = self._context.running_rotations().get("ca")
-        if rotation is not None and rotation.phase == "trust":
-            row = msgspec.json.encode(records.Confirmation(body.generation, _CLOCK.unix_s()))
-            key = records.EXECUTORS + name.encode(errors="replace")
-            is_absent = has_revision(records.SESSIONS + name.encode(errors="replace"), 0)
-            put = Txn(compares=(is_absent,), failure=(Put(key, row),))
-            if (await self._context.store.txn(put)).succeeded:
-                raise Conflict("the executor has no session")
-        return body
 
     async def _lead(self) -> None:
         context, checked_restores = self._context, -1

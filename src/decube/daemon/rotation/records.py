@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import msgspec
 
 from decube.apiserver.identity.ledger import CredentialUse
-from decube.model.key_rotation import KeyName
+from decube.model.key_rotation import RECORDS_PREFIX, KeyName
 from decube.store.pages import read_all
 from decube.store.types import KeyRange
 
@@ -22,12 +22,8 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 _T = TypeVar("_T")
-ROOT: Final = b"/decube/kubernetes/key-rotation/"
-REPORTS: Final = ROOT + b"reports/"
-KNOWN: Final = ROOT + b"known/"
-EXECUTORS: Final = ROOT + b"executors/"
-SESSIONS: Final = b"/decube/executors/"
-"""Those of the connected executors, which jobs write."""
+REPORTS: Final = RECORDS_PREFIX + b"reports/"
+KNOWN: Final = RECORDS_PREFIX + b"known/"
 
 
 class ServerReport(msgspec.Struct, frozen=True, kw_only=True):
@@ -36,13 +32,6 @@ class ServerReport(msgspec.Struct, frozen=True, kw_only=True):
     applied: dict[KeyName, int]
     error: str = ""
     uses: tuple[CredentialUse, ...] = ()
-
-
-class Confirmation(msgspec.Struct, frozen=True):
-    """The generation that a node or an executor has applied, and when."""
-
-    generation: int = 0
-    applied_s: float = 0.0
 
 
 def report_name(server: ServerInfo) -> str:
