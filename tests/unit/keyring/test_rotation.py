@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import msgspec
 import pytest
 
 from decube.keyring.keys import Keys
 from decube.keyring.rotation import Rotation, versions_of
-from decube.model.key_rotation import Phase
+
+if TYPE_CHECKING:
+    from decube.model.key_rotation import Phase
 
 OWN, OTHER, NEW = "o" * 32, "f" * 32, "n" * 32
 
