@@ -169,6 +169,7 @@ class Orchestrator:
         options = ListenerOptions(
             listen=self._listen, limits=CONNECTION_LIMITS, budget=budget, certificate=certificate
         )
+        self.part.ledger.load(self.files.clients)
         api = PeerFileServer(
             self.part.api,
             self._directory,

@@ -43,6 +43,9 @@ class Keys(msgspec.Struct, frozen=True, omit_defaults=True):
     def __repr__(self) -> str:
         return f"Keys({', '.join(self.ids())})"
 
+    def __hash__(self) -> int:
+        return hash((self.kubernetes, self.jobs))
+
     def __bool__(self) -> bool:
         return bool(self.kubernetes or self.jobs)
 

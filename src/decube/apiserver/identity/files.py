@@ -5,6 +5,7 @@
     kubernetes/etcd-ca.crt    the CA of the etcd port's clients, if that port uses these files
     kubernetes/admin.*        a certificate of that CA for the owner, and its key
     kubernetes/kubeconfig     cluster-admin credentials, for the owner of the directory
+    kubernetes/clients.json   the client certificates that this server has seen
 
 Servers with the same secret have the same CA, so clients can use any of them.
 """
@@ -56,6 +57,7 @@ class CredentialFileWriter:
         self.kubeconfig = self._directory / "kubeconfig"
         self.ca = self._directory / "ca.crt"
         self.admin_certificate = self._directory / "admin.crt"
+        self.clients = self._directory / "clients.json"
         self.admin_key = self._directory / "admin.key"
         self.issued: list[bytes] = []
         """The latest certificates that this process has issued to itself, in PEM."""

@@ -53,7 +53,8 @@ _PREREQUISITES: Final[tuple[KeyName, ...]] = ("etcd-ca", "cluster-secret")
 """In this order they protect the new versions of all other keys."""
 _TOKEN_REREAD_S: Final = 70.0
 """client-go reads its token's file again after a minute."""
-_LOCAL_IDLE_S: Final = 5.0
+_LOCAL_IDLE_S: Final = 30.0
+"""Longer than a server's report can be old."""
 _USE_AGE_S_MAX: Final = 30 * 24 * 3600.0
 _CLOCK: Final = SystemClock()
 
@@ -188,7 +189,7 @@ class DependentFinder:
         # A command on a server reads the administrator's kubeconfig anew, which is replaced.
         hosts = {host for host, _ in self._context.control_plane.servers.all_addresses()}
         is_local = use.address in hosts or Address(use.address or "::1", 0).is_loopback
-        is_gone = is_local and use.used_s < _CLOCK.unix_s() - _LOCAL_IDLE_S
+        is_gone = is_local and use.used_s < max(rotation.changed_s, _CLOCK.unix_s() - _LOCAL_IDLE_S)
         if is_gone or use.issuer != ca_name_of(derive_cluster_ca(rotation.old)):
             return ""
         return "has a certificate of the old CA: give it a new kubeconfig"

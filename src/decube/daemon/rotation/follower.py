@@ -51,11 +51,9 @@ class RotationFollower:
         self.leader_error = ""
         self._context = context
         self._ledger = context.control_plane.ledger
-        self._file = context.files.ca.with_name("clients.json")
         self._error = ""
         self._started_s = self._saved_s = self._certified_s = _CLOCK.monotonic_s()
         self._reported: tuple[object, float] = (None, -math.inf)
-        self._ledger.load(self._file)
 
     async def run(self) -> None:
         """Follow until cancelled. Without a rotation, this neither reads nor writes the store."""
@@ -98,7 +96,7 @@ class RotationFollower:
         is_old = now_s - self._saved_s > _SAVE_AGE_S_MAX and self._ledger.uses
         if self._ledger.has_unsaved_certificates or is_old:
             self._saved_s = now_s
-            await asyncio.to_thread(self._ledger.save, self._file)
+            await asyncio.to_thread(self._ledger.save, self._context.files.clients)
 
     async def share_known_credentials(self) -> None:
         """Add this server's credentials to those in the store, and learn those of the others."""
