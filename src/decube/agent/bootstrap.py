@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.client.destination import Destination
-    from decube.model.key_rotation import TrustedCas
+    from decube.model.joining import TrustedCas
 
 _CERTIFICATES_PATH: Final = "/decube/v1/node-certificates"
 REJOIN_HINT: Final = (

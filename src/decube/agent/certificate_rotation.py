@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.kit.clock import Clock
     from decube.kit.crypto.summary import ValidityPeriod
-    from decube.model.key_rotation import TrustedCas
+    from decube.model.joining import TrustedCas
 
 _CHECK_INTERVAL_S: Final = 5.0
 _RENEWAL_INTERVAL_S_MIN: Final = 60.0

@@ -12,23 +12,22 @@ import msgspec
 import structlog
 
 from decube.agent.node_state.problems import NETWORK_DEGRADED, NodeProblemType
+from decube.keyring.phases import (
+    NODE_KEYS,
+    applied_annotation,
+    requested_annotation,
+)
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError
 from decube.kube.kinds import NODES
 from decube.kube.metadata import annotations_of
-from decube.model.key_rotation import (
-    NODE_KEYS,
-    TRUST_PATH,
-    TrustedCas,
-    applied_annotation,
-    requested_annotation,
-)
+from decube.model.joining import TRUST_PATH, TrustedCas
 
 if TYPE_CHECKING:
     from decube.agent.certificate_rotation import ClientCertificateManager
     from decube.agent.kubelet_api.listener import KubeletPortListener
     from decube.agent.wiring.components import AgentComponents
-    from decube.model.key_rotation import KeyName
+    from decube.keyring.phases import KeyName
 
 _RETRIES: Final = BackoffPolicy(initial_s=0.5, max_s=30.0)
 _FAILURES_MAX: Final = 4

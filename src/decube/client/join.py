@@ -23,8 +23,7 @@ from decube.kit.clock import Clock, SystemClock
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import AlreadyExists, Conflict, DecubeError, Denied, Invalid, NotFound
 from decube.kit.net.addresses import Address
-from decube.model.joining import JOIN_ROUTE, JoinRequest, JoinResponse
-from decube.model.key_rotation import TRUST_PATH, TrustedCas
+from decube.model.joining import JOIN_ROUTE, TRUST_PATH, JoinRequest, JoinResponse, TrustedCas
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -78,7 +78,7 @@ class BackupsPart(Part):
             dial=self._dial,
             parse_cron=_parse_cron,
             kubeconfig=self._files.kubeconfig,
-            ca_pem=self._files.cluster_secret_and_ca().ca_pem,
+            ca_pem=lambda: self._files.identity.ca_bundle,
             directory=self._data_directory.absolute() / "backup-runs",
         )
         self._is_used.set()
@@ -108,7 +108,8 @@ class BackupsPart(Part):
         from decube.backups.server.repository import Secrets  # noqa: PLC0415 - only if used
 
         keys, supplied = self._keyring.keys.kubernetes, self._keyring.sources.read()
-        current = tuple(filter(None, (self._keyring.cluster_secret, *keys[:1])))
+        lasting = self._keyring.versions("secrets").active
+        current = tuple(filter(None, (self._keyring.cluster_secret, lasting)))
         return Secrets(current, (*supplied.candidates, *keys))
 
     async def _dial(self, node: str) -> AgentLink | None:

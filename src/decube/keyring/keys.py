@@ -6,10 +6,10 @@ from typing import Final
 
 import msgspec
 
+from decube.keyring.phases import KeyName
 from decube.keyring.rotation import Rotation
 from decube.kit.crypto.encryption import Encryption
 from decube.kit.errors import Denied
-from decube.model.key_rotation import KeyName
 
 KUBERNETES: Final = "kubernetes"
 JOBS: Final = "decube.jobs"

@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from decube.model.key_rotation import Ignorable, Phase
+from decube.keyring.phases import Ignorable, Phase
 
 
 class Rotation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -41,10 +41,10 @@ from decube.store.types import Delete, KeyRange, Put, Txn, has_revision
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
+    from decube.keyring.phases import KeyName
     from decube.keyring.rotation import KeyVersions
     from decube.keyring.sources import SecretSources, SuppliedSecrets
     from decube.keyring.values import EncryptedValue, Write
-    from decube.model.key_rotation import KeyName
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation
 

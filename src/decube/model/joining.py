@@ -8,6 +8,8 @@ import msgspec
 
 Role = Literal["server", "node", "executor"]
 
+TRUST_PATH: Final = "/decube/v1/authorities"
+"""The public path of `TrustedCas` on the Kubernetes port."""
 JOIN_ROUTE: Final = "/decube/v1/join/"
 """On the port of the Kubernetes API, followed by the role."""
 RETIREMENTS_ROUTE: Final = "/decube/v1/retirements/"
@@ -112,3 +114,15 @@ class Retirement(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         """Whether the cluster has a trace of the machine."""
         roles = (self.is_server, self.is_node, self.is_executor)
         return self.was_retired or any(roles) or bool(self.pods or self.tokens)
+
+
+class TrustedCas(msgspec.Struct, frozen=True, kw_only=True):
+    """The CAs that clients must trust, in PEM, and the name of the one that issues to clients.
+
+    `fingerprints` are those of all CAs that the cluster has or had, `replaced` the latter.
+    """
+
+    bundle: str
+    client_issuer: str
+    fingerprints: tuple[str, ...]
+    replaced: tuple[str, ...]

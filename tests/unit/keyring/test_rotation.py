@@ -11,7 +11,7 @@ from decube.keyring.keys import Keys
 from decube.keyring.rotation import Rotation, versions_of
 
 if TYPE_CHECKING:
-    from decube.model.key_rotation import Phase
+    from decube.keyring.phases import Phase
 
 OWN, OTHER, NEW = "o" * 32, "f" * 32, "n" * 32
 

@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING, Final
 from decube.keyring.rotation import versions_of
 from decube.kit.crypto.ca import derive_additional_root_ca, derive_root_ca
 from decube.kit.crypto.certificates import fingerprint_of, read_certificates, subject_of
-from decube.model.key_rotation import TrustedCas
+from decube.model.joining import TrustedCas
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
+    from decube.keyring.phases import KeyName
     from decube.keyring.rotation import KeyVersions, Rotation
     from decube.kit.crypto.ca import PemKeyPair
-    from decube.model.key_rotation import KeyName
 
 CA_NAME: Final = "DeCube Kubernetes"
 _KUBELET_CA_NAME: Final = "DeCube kubelets"

@@ -11,8 +11,8 @@ from decube.keyring.rotation import versions_of
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from decube.keyring.phases import KeyName
     from decube.keyring.rotation import Rotation
-    from decube.model.key_rotation import KeyName
 
 
 def precompute_ca_and_token_keys(secret: str, rotations: Mapping[KeyName, Rotation]) -> None:

@@ -71,7 +71,7 @@ class BackupContext:
     dial: Callable[[str], Awaitable[AgentLink | None]]
     parse_cron: Callable[[str, str], CronSchedule]
     kubeconfig: Path
-    ca_pem: str
+    ca_pem: Callable[[], str]
     directory: Path
     _sessions: dict[bytes, Session] = field(default_factory=dict)
 
@@ -108,7 +108,7 @@ class BackupContext:
         session = Session(repository, mode, self.records, self.is_leader)
         self._sessions[_digest(token)] = session
         try:
-            yield session, RepositoryAccess(token, password, key_id, self.ca_pem)
+            yield session, RepositoryAccess(token, password, key_id, self.ca_pem())
         finally:
             del self._sessions[_digest(token)]
             with suppress(DecubeError):  # The leader removes them before it prunes.

@@ -11,9 +11,9 @@ if TYPE_CHECKING:
     from decube.apiserver.identity.files import CredentialFileWriter
     from decube.apiserver.identity.renewal import CertificateRenewer
     from decube.daemon.node_state import NodeState
+    from decube.keyring.phases import KeyName
     from decube.keyring.rotation import Rotation
     from decube.keyring.service import Keyring
-    from decube.model.key_rotation import KeyName
     from decube.orchestrator.part import KubernetesControlPlanePart
     from decube.store.protocol import Store
 

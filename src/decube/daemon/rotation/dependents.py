@@ -23,6 +23,12 @@ from decube.apiserver.identity.token_key import derive_token_signing_key
 from decube.daemon.rotation import records
 from decube.daemon.rotation.records import ServerReport, read_rows
 from decube.keyring.keys import JOBS, KUBERNETES
+from decube.keyring.phases import (
+    EXECUTOR_CONFIRMATIONS,
+    Confirmation,
+    Dependent,
+    applied_annotation,
+)
 from decube.keyring.row import decode_keyring_ids, read_keyring_row
 from decube.keyring.values import list_encrypted_values
 from decube.kit.clock import SystemClock
@@ -32,12 +38,6 @@ from decube.kube.metadata import annotations_of, is_terminating, labels_of, name
 from decube.kube.nodes import ready_condition_status
 from decube.kube.service_accounts import ROOT_CA_CONFIG_MAP, TOKEN_SECRET_TYPE
 from decube.model import https
-from decube.model.key_rotation import (
-    EXECUTOR_CONFIRMATIONS,
-    Confirmation,
-    Dependent,
-    applied_annotation,
-)
 from decube.objects.kind import ROOT
 
 if TYPE_CHECKING:
@@ -45,9 +45,9 @@ if TYPE_CHECKING:
 
     from decube.apiserver.identity.ledger import CredentialUse
     from decube.daemon.rotation.context import RotationContext
+    from decube.keyring.phases import KeyName
     from decube.keyring.rotation import Rotation
     from decube.kube.api import Node, Pod, Secret
-    from decube.model.key_rotation import KeyName
 
 _PREREQUISITES: Final[tuple[KeyName, ...]] = ("etcd-ca", "cluster-secret")
 """In this order they protect the new versions of all other keys."""
@@ -83,7 +83,7 @@ class DependentFinder:
 
     def __init__(self, context: RotationContext, name: KeyName, rotation: Rotation) -> None:
         self._context = context
-        self._listers = context.control_plane.objects[0]
+        self._listers = context.control_plane.listers
         self._name = name
         self._rotation = rotation
         self._reports: dict[str, ServerReport] = {}

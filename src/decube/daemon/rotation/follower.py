@@ -30,8 +30,8 @@ from decube.store.types import NO_LEASE, Put, Txn
 if TYPE_CHECKING:
     from decube.apiserver.identity.ledger import CredentialUse
     from decube.daemon.rotation.context import RotationContext
+    from decube.keyring.phases import KeyName
     from decube.keyring.rotation import Rotation
-    from decube.model.key_rotation import KeyName
 
 POLL_S: Final = 0.5
 _IDLE_S: Final = 5.0

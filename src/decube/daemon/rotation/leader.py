@@ -16,6 +16,8 @@ from msgspec.structs import replace
 
 from decube.apiserver.identity.cluster import ca_fingerprint_of, derive_cluster_ca
 from decube.daemon.rotation.dependents import DependentFinder
+from decube.daemon.rotation.records import delete_records
+from decube.keyring.phases import PHASES, requested_annotation
 from decube.keyring.rotation import Rotation
 from decube.keyring.row import secret_id
 from decube.keyring.sources import new_secret, read_secret_lines, write_secrets
@@ -27,17 +29,15 @@ from decube.kube.errors import StatusError
 from decube.kube.kinds import NODES
 from decube.kube.metadata import annotations_of, key_of, with_annotations
 from decube.model.joining import MEMBERS_MIN
-from decube.model.key_rotation import PHASES, RECORDS_PREFIX, requested_annotation
 from decube.registry.options import WriteOptions
-from decube.store.types import Delete, KeyRange, Txn
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
     from decube.daemon.rotation.context import RotationContext
     from decube.keyring.keys import Keys
+    from decube.keyring.phases import Ignorable, KeyName
     from decube.kube.api import Node
-    from decube.model.key_rotation import Ignorable, KeyName
 
 _NODE_PHASES: Final = {
     ("ca", "trust"),
@@ -92,7 +92,9 @@ async def start_rotations(
         return _ignoring(keys, names, ignored)
 
     if not context.running_rotations():
-        await _delete_records(context)  # which a crash at the end of the last one may have left
+        await delete_records(
+            context.store
+        )  # which a crash at the end of the last one may have left
     await context.keyring.update_rotations(change)
     _log.info("replacing keys", keys=sorted(names), ignoring=sorted(ignored))
 
@@ -148,7 +150,7 @@ async def advance(context: RotationContext, name: KeyName, rotation: Rotation) -
     await context.keyring.update_rotations(change)
     _log.info("a rotation enters its next phase", key=name, phase=following.phase)
     if not context.running_rotations():
-        await _delete_records(context)
+        await delete_records(context.store)
 
 
 async def _next_phase(name: KeyName, rotation: Rotation) -> Rotation:
@@ -211,7 +213,3 @@ async def _ask_nodes(context: RotationContext, name: KeyName, rotation: Rotation
     nodes = await listers.list_objects(NODES)
     unasked = [node for node in nodes if not request.items() <= annotations_of(node).items()]
     await for_each_concurrently(unasked, ask)
-
-
-async def _delete_records(context: RotationContext) -> None:
-    await context.store.txn(Txn(success=(Delete(KeyRange.prefix(RECORDS_PREFIX)),)))

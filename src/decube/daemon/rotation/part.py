@@ -16,11 +16,11 @@ from decube.access.permissions import Permission
 from decube.access.users import ANONYMOUS
 from decube.client.routes import KEYRING
 from decube.daemon.rotation.follower import POLL_S, RotationFollower
+from decube.keyring.phases import Ignorable, KeyName, KeyringStatus
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict, DecubeError, Invalid
 from decube.kit.tasks import wait_at_most
 from decube.kube.errors import StatusError
-from decube.model.key_rotation import Ignorable, KeyName, KeyringStatus
 from decube.model.problems import Problem
 from decube.model.timestamps import rfc3339
 from decube.serving.part import Part, Task

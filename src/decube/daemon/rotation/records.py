@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import msgspec
 
 from decube.apiserver.identity.ledger import CredentialUse
-from decube.model.key_rotation import RECORDS_PREFIX, KeyName
+from decube.keyring.phases import RECORDS_PREFIX, KeyName
 from decube.store.pages import read_all
-from decube.store.types import KeyRange
+from decube.store.types import Delete, KeyRange, Txn
 
 if TYPE_CHECKING:
     from decube.model.servers import ServerInfo
@@ -52,3 +52,8 @@ async def read_rows(store: Store, prefix: bytes, row_type: type[_T]) -> dict[str
             name = row.key.removeprefix(prefix).decode()
             rows[name] = msgspec.json.decode(row.value, type=row_type)
     return rows
+
+
+async def delete_records(store: Store) -> None:
+    """Delete the rows of all rotations."""
+    await store.txn(Txn(success=(Delete(KeyRange.prefix(RECORDS_PREFIX)),)))

@@ -12,13 +12,13 @@ from decube.apiserver.identity.cluster import ca_fingerprint_of, derive_cluster_
 from decube.apiserver.identity.ingress import derive_ingress_ca
 from decube.apiserver.identity.token_key import derive_token_signing_key
 from decube.daemon.rotation.dependents import DependentFinder
+from decube.keyring.phases import PHASES, PURPOSES, KeyringStatus, KeyStatus
 from decube.keyring.row import secret_id
-from decube.model.key_rotation import PHASES, PURPOSES, KeyringStatus, KeyStatus
 from decube.model.timestamps import rfc3339
 
 if TYPE_CHECKING:
     from decube.daemon.rotation.context import RotationContext
-    from decube.model.key_rotation import KeyName
+    from decube.keyring.phases import KeyName
 
 _DEPENDENTS_MAX: Final = 200
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 
 from decube.jobs.api.rest.executors import EXECUTOR_WORK, ExecutorName
-from decube.model.key_rotation import EXECUTOR_CONFIRMATIONS, Confirmation
+from decube.keyring.phases import EXECUTOR_CONFIRMATIONS, Confirmation
 from decube.serving.rest.routing import STORE_ERRORS, post
 from decube.store.types import Put, Txn
 

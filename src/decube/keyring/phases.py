@@ -38,8 +38,6 @@ NODE_KEYS: Final[tuple[KeyName, ...]] = ("ca", "tokens")
 RECORDS_PREFIX: Final = b"/decube/kubernetes/key-rotation/"
 """The rows in which servers and executors report on running rotations."""
 EXECUTOR_CONFIRMATIONS: Final = RECORDS_PREFIX + b"executors/"
-TRUST_PATH: Final = "/decube/v1/authorities"
-"""The public path of `TrustedCas` on the Kubernetes port."""
 
 
 def requested_annotation(name: KeyName) -> str:
@@ -50,18 +48,6 @@ def requested_annotation(name: KeyName) -> str:
 def applied_annotation(name: KeyName) -> str:
     """Return the annotation in which an agent confirms: `GENERATION UNIX_TIME`."""
     return f"rotation.decube.io/{name}-applied"
-
-
-class TrustedCas(msgspec.Struct, frozen=True, kw_only=True):
-    """The CAs that clients must trust, in PEM, and the name of the one that issues to clients.
-
-    `fingerprints` are those of all CAs that the cluster has or had, `replaced` the latter.
-    """
-
-    bundle: str
-    client_issuer: str
-    fingerprints: tuple[str, ...]
-    replaced: tuple[str, ...]
 
 
 class Confirmation(msgspec.Struct, frozen=True):
