@@ -23,7 +23,7 @@ PACKAGES_OF_PARTS: Final = {
 # A test file belongs to the first part that lists a name in its path below `tests/unit`,
 # `tests/integration` and so on. The names are matched without `test_` and `.py`.
 PARTS: Final = {
-    "releases": "compatibility packaging installation tour deploy pb",
+    "releases": "compatibility packaging installation machine_plans tour deploy pb",
     "nodes": "containers agent host_network dns service_proxy network_policies policies node_state "
     "runtime_reports",
     "apiserver": "conformance/orchestrator apiserver registry kube",

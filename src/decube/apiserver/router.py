@@ -71,6 +71,7 @@ from decube.kube.networks import NETWORKS_PATH, RESERVED_ADDRESSES_PATH, VIRTUAL
 from decube.kube.usage.history import MONITORING_PATH
 from decube.kube.usage.kinds import USAGE_GROUPS
 from decube.kube.version import GIT_VERSION
+from decube.machine_plans import PLAN_PATH
 from decube.registry.storage.node_leases import LeaseRenewalFastPath, NodeLeaseStore
 
 if TYPE_CHECKING:
@@ -94,6 +95,7 @@ if TYPE_CHECKING:
     from decube.images.server.service import ImageService
     from decube.kit.clock import Clock
     from decube.kube.usage.reports import ResourceUsageCache
+    from decube.machine_plans.service import MachinePlans
     from decube.model.job_resources import JobResources
     from decube.model.virtual_addresses import VirtualAddressConfig
     from decube.registry.cache.listers import ObjectLister
@@ -132,6 +134,8 @@ _HUGE_WRITES_MAX: Final = 4
 
 class Router:
     """Routes requests to handlers, after authentication and authorization."""
+
+    _machine_plans: Callable[[], MachinePlans] | None = None
 
     def __init__(  # noqa: PLR0913 - one argument per dependency
         self,
@@ -225,6 +229,10 @@ class Router:
     ) -> None:
         """Add the paths of backups, and of their repositories."""
         self._backups, self._find_backup_session = service, find_session
+
+    def serve_plans(self, service: Callable[[], MachinePlans]) -> None:
+        """Add the paths of the plan that upgrades or reboots machines."""
+        self._machine_plans = service
 
     def serve_virtual_addresses(
         self, store: Store, config: VirtualAddressConfig
@@ -347,7 +355,7 @@ class Router:
 
         return aggregated.AggregatedApiHandler(self.access)
 
-    async def _route_health_version_or_decube_path(  # noqa: PLR0911 - one for each path
+    async def _route_health_version_or_decube_path(  # noqa: C901, PLR0911 - one for each path
         self, request: ApiRequest
     ) -> Response | ChunkedResponse | HijackedResponse:
         """Route a health check, `/version`, or a DeCube-specific endpoint."""
@@ -369,6 +377,8 @@ class Router:
             return await self._route_image_request(self._images, request)
         if request.path.startswith(_BACKUP_PATHS) and self._backups is not None:
             return await self._route_backup_request(self._backups, request)
+        if request.path.startswith(PLAN_PATH) and self._machine_plans is not None:
+            return await self._route_machine_plan_request(self._machine_plans, request)
         if request.path.startswith(AGENTS_PATH):
             user = await self.access.authenticate_request(request)
             return await self._pod_streams.handle_request_from_node_agent(user, request)
@@ -405,6 +415,15 @@ class Router:
         return await backups.BackupHandler(service, self.access, self._listers).handle(
             user, request
         )
+
+    async def _route_machine_plan_request(
+        self, service: Callable[[], MachinePlans], request: ApiRequest
+    ) -> Response:
+        user = await self.access.authenticate_request(request)
+        await self._flow_control.admit(request, user)
+        from decube.apiserver.handlers import machine_plans  # noqa: PLC0415 - only with updaters
+
+        return await machine_plans.handle_machine_plan(service, self.access, user, request)
 
     def _build_write_options(
         self, target: ResourceRequest, request: ApiRequest, user: User

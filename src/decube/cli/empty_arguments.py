@@ -22,7 +22,7 @@ _TARGET_OPTIONS: Final = frozenset(
 _DANGEROUS_WORDS: Final = frozenset(
     {"delete", "del", "remove", "revoke", "cancel", "compact", "drain", "disable", "release"}
     | {"restore", "reset", "replace", "repair", "recreate", "uninstall", "retire"}
-    | {"grant", "init", "off", "recover", "teams", "install", "join", "keyring"}
+    | {"grant", "init", "off", "recover", "teams", "install", "join", "keyring", "reboot"}
 )
 """Commands with one of these words in their name would destroy or grant at the default target."""
 _HARMLESS_COMMANDS: Final = frozenset({"kv lease grant"})

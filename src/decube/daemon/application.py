@@ -154,7 +154,7 @@ async def open_application(
     if settings.orchestrator.enabled:
         orchestrator = await _create_orchestrator(node, dependencies, real_pods, access_part, jobs)
         parts += (orchestrator.part, orchestrator.connection_details, orchestrator.images)
-        parts += (orchestrator.backups,)
+        parts += (orchestrator.backups, orchestrator.machine_plans)
         parts += (orchestrator.key_rotation(jobs[0].services.rotate_keys if jobs else None),)
         if settings.security.issue_certificates:
             await listeners.use_issued_certificate(orchestrator)

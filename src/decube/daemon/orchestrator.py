@@ -25,6 +25,7 @@ from decube.daemon.backups import BackupsPart
 from decube.daemon.cluster_networks import confirm_networks
 from decube.daemon.images import ImagesPart
 from decube.daemon.joining import MachineRegistrar
+from decube.daemon.machine_plans import MachinePlansPart
 from decube.daemon.node_state import with_scheme
 from decube.daemon.own_address import ServerAddressTracker
 from decube.daemon.peer_files.client import PeerFileClients
@@ -146,6 +147,7 @@ class Orchestrator:
             node.part_problems.append(self.part.add_manifest_applier_task(directory, name))
         self.images = ImagesPart(node, store, data_directory, self.part)
         self.backups = BackupsPart(node, store, data_directory, self.part, self.files, keyring)
+        self.machine_plans = MachinePlansPart(node, store, data_directory, self.part)
         self._create_listener()
 
     def key_rotation(self, reencrypt_jobs: Callable[[], Awaitable[int]] | None) -> KeyRotationPart:

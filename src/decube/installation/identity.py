@@ -38,6 +38,8 @@ class Identity:
     public_ip: str = ""
     containerd: ContainerdChoice | None = None
     release_keys: Keys = ()
+    trusted_keys: Keys | None = None
+    """Those of `--trust-key`, which turns the updater on."""
 
 
 def describe_installation(

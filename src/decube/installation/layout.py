@@ -25,6 +25,7 @@ UNITS: Final[dict[Role, str]] = {
 """The systemd unit of each role, in the order in which they start."""
 CONTAINERD_UNIT: Final = "decube-containerd.service"
 UPGRADE_UNIT: Final = "decube-upgrade.service"
+UPDATER_UNIT: Final = "decube-updater.service"
 
 
 class Installation(msgspec.Struct, frozen=True, kw_only=True):
@@ -75,6 +76,11 @@ class Layout:
         return self.root / "opt/decube/upgrade.json"
 
     @property
+    def updater_data(self) -> Path:
+        """The directory of the updater's state and download."""
+        return self.root / "opt/decube/updater"
+
+    @property
     def command(self) -> Path:
         """The symbolic link that puts `decube` on `PATH`."""
         return self.root / "usr/local/bin/decube"
@@ -98,6 +104,11 @@ class Layout:
     def release_keys(self) -> Path:
         """The optional file with the public keys that sign releases."""
         return self.configuration / RELEASE_KEYS_FILE
+
+    @property
+    def trusted_keys(self) -> Path:
+        """The optional file with the public keys whose releases the updater installs."""
+        return self.configuration / "trusted-keys"
 
     @property
     def manifests(self) -> Path:

@@ -1,4 +1,4 @@
-"""Verifies signatures in minisign's format, without a network.
+"""Creates and verifies signatures in minisign's format, without a network.
 
 A public key is the base64 of `Ed`, an id of 8 bytes, and an Ed25519 key. A signature has 4 lines:
 
@@ -15,12 +15,13 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import secrets
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
 from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 
 from decube.kit.text import decode
 
@@ -29,6 +30,8 @@ _TRUSTED_COMMENT: Final = b"trusted comment: "
 _LEGACY, _PREHASHED = b"Ed", b"ED"
 _ID_END, _KEY_BYTES, _SIGNATURE_BYTES = 10, 32, 64
 _SECRET_KEY_BYTES: Final = 158
+_UNENCRYPTED, _SECRET_START = b"Ed\0\0B2", 54
+"""A secret key has its algorithms, the parameters of its password, its id, the pair, a checksum."""
 
 
 @dataclass(frozen=True)
@@ -90,6 +93,36 @@ def parse_signature(content: bytes) -> Signature:
                     of_comment=of_comment,
                 )
     raise ValueError("is not a signature of minisign")
+
+
+def create_key_pair() -> tuple[bytes, bytes]:
+    """Return the files of a secret key without a password and of its public key."""
+    key_id, seed = secrets.token_bytes(8), secrets.token_bytes(_KEY_BYTES)
+    public = Ed25519PrivateKey.from_private_bytes(seed).public_key().public_bytes_raw()
+    numbers = key_id + seed + public
+    checksum = hashlib.blake2b(_LEGACY + numbers, digest_size=32).digest()
+    secret = _UNENCRYPTED.ljust(_SECRET_START, b"\0") + numbers + checksum
+    title = f"minisign public key {_key_id(_LEGACY + key_id)}"
+    return _file("minisign secret key", secret), _file(title, _LEGACY + key_id + public)
+
+
+def sign(content: bytes, secret_file: bytes) -> bytes:
+    """Return the `.minisig` file for a content. Raises `ValueError` about the secret key."""
+    secret = _from_base64(b"".join(decode(secret_file).encode().strip().splitlines()[-1:]))
+    if len(secret) != _SECRET_KEY_BYTES or not secret.startswith(_LEGACY):
+        raise ValueError("is not a secret key of minisign")
+    if not secret.startswith(_UNENCRYPTED):
+        raise ValueError("has a password, so only minisign can sign with it")
+    key_id, seed = secret[_SECRET_START:][:8], secret[_SECRET_START + 8 :][:_KEY_BYTES]
+    signer, comment = Ed25519PrivateKey.from_private_bytes(seed), b"decube upgrade --all"
+    of_content = signer.sign(hashlib.blake2b(content).digest())
+    of_comment = base64.b64encode(signer.sign(of_content + comment))
+    head = _file("signature from minisign secret key", _PREHASHED + key_id + of_content)
+    return b"%s%s%s\n%s\n" % (head, _TRUSTED_COMMENT, comment, of_comment)
+
+
+def _file(comment: str, data: bytes) -> bytes:
+    return f"{UNTRUSTED_COMMENT} {comment}\n{base64.b64encode(data).decode()}\n".encode()
 
 
 def _key_id(data: bytes) -> str:

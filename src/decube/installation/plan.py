@@ -26,6 +26,7 @@ from decube.installation.release_keys import parse_cluster_keys, release_key_ste
 from decube.installation.runtime import runtime_steps
 from decube.installation.server_list import has_server_list, prepare_first_server, read_server_state
 from decube.installation.steps import Step, directory_step, link_step, service_steps, write_file
+from decube.installation.updater.setup import updater_steps
 from decube.installation.users import user_steps
 from decube.kit.errors import Invalid, Unauthenticated
 from decube.kit.net.local_addresses import default_route_host, source_for_server
@@ -105,6 +106,7 @@ def plan_install(
         *_server_steps(layout, units),
         Step("register the node and the executor", credentials.are_complete, join_itself),
         *_client_steps(layout, installation, units),
+        *updater_steps(layout, installation, identity.trusted_keys),
     ]
     return Plan(installation, server, warnings, steps)
 
@@ -180,6 +182,7 @@ def plan_join(
         ),
         *(_server_steps(layout, units) if server else []),
         *_client_steps(layout, installation, units),
+        *updater_steps(layout, installation, identity.trusted_keys),
     ]
     return Plan(installation, server, warnings, steps)
 

@@ -27,14 +27,14 @@ _HEADER: Final = "# `decube upgrade` accepts only releases that one of these key
 _OPTION_HINT: Final = "give the file minisign.pub, or its last line: 56 characters from RW on"
 
 
-def read_key_options(values: Iterable[str]) -> Keys:
-    """Return the keys of `--release-key`, whose values are keys or files. Raises `Invalid`."""
-    return tuple(dict.fromkeys(key for value in values for key in _read_option(value)))
+def read_key_options(values: Iterable[str], option: str = "--release-key") -> Keys:
+    """Return the keys of an option, whose values are keys or files. Raises `Invalid`."""
+    return tuple(dict.fromkeys(key for value in values for key in _read_option(value, option)))
 
 
-def _read_option(value: str) -> Keys:
+def _read_option(value: str, option: str) -> Keys:
     if value.lstrip().startswith(("RW", UNTRUSTED_COMMENT)) and not os.path.lexists(value):
-        return _parse_keys(value, "--release-key", _OPTION_HINT)
+        return _parse_keys(value, option, _OPTION_HINT)
     return _parse_keys(_read_text(Path(value), _OPTION_HINT), value, _OPTION_HINT)
 
 
@@ -52,7 +52,7 @@ def parse_cluster_keys(lines: Sequence[str]) -> Keys:
     return _parse_keys("\n".join(lines), "the server's release keys", hint) if lines else ()
 
 
-def release_key_steps(file: Path, keys: Keys) -> Iterator[Step]:
+def release_key_steps(file: Path, keys: Keys, header: str = _HEADER) -> Iterator[Step]:
     """Yield the step that adds keys to a machine's file, if there are any. Raises `Invalid`."""
     if not keys:
         return
@@ -60,7 +60,7 @@ def release_key_steps(file: Path, keys: Keys) -> Iterator[Step]:
     added = [key for key in keys if key not in known]
 
     def add() -> None:
-        text = _read_text(file, "").rstrip() + "\n" if known else _HEADER
+        text = _read_text(file, "").rstrip() + "\n" if known else header
         write_file(file, (text + "".join(f"# {key.id}\n{key.text}\n" for key in added)).encode())
 
     title = f"add the release key {describe_keys(added or keys)} to {file}"

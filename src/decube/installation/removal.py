@@ -24,7 +24,7 @@ from decube.containers.containerd_paths import (
 )
 from decube.installation import systemd
 from decube.installation.checks import Finding, check_foreign_units
-from decube.installation.layout import CONTAINERD_UNIT, UNITS, UPGRADE_UNIT
+from decube.installation.layout import CONTAINERD_UNIT, UNITS, UPDATER_UNIT, UPGRADE_UNIT
 from decube.installation.local_server import LocalServer
 from decube.installation.steps import Step, write_file
 from decube.installation.waiting import wait_until_working
@@ -72,6 +72,8 @@ def plan_removal(layout: Layout, *, purge: bool) -> list[Step]:
     """Return the steps that remove an installation, with `purge` also its data."""
     credentials = (layout.executor_token, layout.executor_ca)
     steps = [
+        _remove_service(layout, UPDATER_UNIT),
+        _delete(layout.updater_data),
         _remove_service(layout, UPGRADE_UNIT),
         _delete(layout.upgrade_record),
         _remove_service(layout, UNITS["executor"]),

@@ -13,7 +13,7 @@ from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.client.tls import ClientTls
 from decube.installation import systemd, units
 from decube.installation.configuration import resolve_settings
-from decube.installation.layout import CONTAINERD_UNIT, UNITS
+from decube.installation.layout import CONTAINERD_UNIT, UNITS, UPDATER_UNIT
 from decube.installation.local_server import LocalServer
 from decube.installation.server_list import has_member_data, read_server_state
 from decube.jobs.executor.main import check_access
@@ -49,6 +49,8 @@ def render_units(
         rendered[UNITS["node"]] = units.render_agent_unit(layout, installation)
     if "executor" in installation.roles:
         rendered[UNITS["executor"]] = units.render_executor_unit(layout, installation)
+    if (layout.units / UPDATER_UNIT).exists():
+        rendered[UPDATER_UNIT] = units.render_updater_unit(layout, installation)
     return rendered
 
 

@@ -113,7 +113,17 @@ def restart(unit: str) -> None:
 
 def kill_main_process(unit: str) -> None:
     """Kill the main process of a unit, if it has one, without letting it clean up."""
-    _run("systemctl", "kill", "--signal=KILL", "--kill-who=main", unit, may_fail=True)
+    signal_main_process(unit, "KILL")
+
+
+def signal_main_process(unit: str, signal: str) -> None:
+    """Send a signal to the main process of a unit, if it has one."""
+    _run("systemctl", "kill", f"--signal={signal}", "--kill-who=main", unit, may_fail=True)
+
+
+def reboot() -> None:
+    """Request an orderly reboot of this machine."""
+    _run("systemctl", "reboot")
 
 
 def kill_remaining_processes(unit: str) -> None:

@@ -57,6 +57,10 @@ TasksMax=infinity
 # It reports its registration.
 NotifyAccess=main
 """
+_UPDATER_SETTINGS: Final = """\
+# A release from before the updater rejects this command.
+RestartPreventExitStatus=2
+"""
 _CONTAINERD_UNIT: Final = """\
 [Unit]
 Description=DeCube container runtime
@@ -170,6 +174,18 @@ def render_executor_unit(layout: Layout, installation: Installation) -> str:
         command=_command_line(command),
         environment=layout.environment,
         settings=_EXECUTOR_SETTINGS,
+    )
+
+
+def render_updater_unit(layout: Layout, installation: Installation) -> str:
+    """Return the updater's unit."""
+    return HEADER + _CLIENT_UNIT.format(
+        description="DeCube updater, for upgrades and reboots of all machines",
+        after="",
+        mounts=_require_mounts(layout.updater_data),
+        command=_command_line([layout.program(installation), "upgrade", "--updater"]),
+        environment=layout.environment,
+        settings=_UPDATER_SETTINGS,
     )
 
 

@@ -154,7 +154,7 @@ class KubernetesControlPlanePart(Part):
         self._revision_times = router.history.revision_times
         self._diagnosis = router.diagnosis
         self._serve_jobs, self.serve_images = router.serve_jobs, router.serve_images
-        self.serve_backups = router.serve_backups
+        self.serve_backups, self.serve_machine_plans = router.serve_backups, router.serve_plans
         self.api = KubernetesApi(router, Auditor(guard), drain)
         self.flat_pods = RestApiPodWriter(router.access, registry, self._watch_caches)
         self.role_store = QuotaEnforcingRoleStore(store, registry.quotas)

@@ -23,6 +23,9 @@ mount -t proc proc proc
 mount --bind proc/sys proc/sys
 mount --bind proc/sys/net proc/sys/net
 mount -o remount,bind,ro proc/sys
+if [ -e "$disk/boot-id" ]; then
+  mount --bind -o ro "$disk/boot-id" proc/sys/kernel/random/boot_id
+fi
 mount -t sysfs -o ro sysfs sys
 if [ -z "$controllers" ]; then
   mount -t cgroup2 cgroup2 sys/fs/cgroup

@@ -21,6 +21,8 @@ from tests.support.tools import require
 from tests.support.waiting import wait_until
 from tools.signals import restore_signals
 
+from decube.kit.ids import RandomIds
+
 if TYPE_CHECKING:
     from tests.support.network.switch import MachineNetwork
 
@@ -35,8 +37,10 @@ _ENVIRONMENT: Final = {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "
 class Lab:
     """Machines on one switch. Leaving the context removes them with their disks."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, *, has_boot_ids: bool = False) -> None:
+        """With `has_boot_ids`, each boot has its own id, instead of that of the host's kernel."""
         self.directory = directory
+        self.has_boot_ids = has_boot_ids
         self.base_root = require("Debian root")
         self.switch = Switch(_NETWORK)
         self.media = directory / "media"
@@ -77,10 +81,34 @@ class Machine:
     def is_on(self) -> bool:
         return self._unshare is not None
 
+    @property
+    def has_shut_down(self) -> bool:
+        """Whether its systemd has ended, as for a reboot. `cut_power` and `boot` complete that."""
+        return self._unshare is not None and self._unshare.poll() is not None
+
+    def assert_reboots_only_itself(self, unit: str) -> None:
+        """Check that a service can reach no other systemd, and no other kernel's reboot.
+
+        In a pid namespace of its own, reboot(2) only ends process 1 of that namespace.
+        """
+        init = Path(f"/proc/{self._init}")
+        assert (init / "comm").read_text() == "systemd\n"
+        for kind in ("pid", "mnt", "net", "ipc"):
+            own = str((init / "ns" / kind).readlink())
+            assert own != str(Path("/proc/self/ns", kind).readlink())
+            pid = f"$(systemctl show --value --property=MainPID {unit})"
+            assert self.run(f"readlink /proc/{pid}/ns/{kind}").strip() == own
+        # The sockets of systemd and D-Bus are in /run.
+        assert self.path("/run").stat().st_dev != Path("/run").stat().st_dev
+        assert self.run("systemd-detect-virt --container; touch /run/own").strip() != "none"
+        assert not Path("/run/own").exists()
+
     def boot(self) -> None:
         """Start the machine from its disk, and wait until systemd accepts commands."""
         for name in ("upper", "work", "root", "var"):
             (self._disk / name).mkdir(parents=True, exist_ok=True)
+        if self._lab.has_boot_ids:
+            (self._disk / "boot-id").write_text(f"{RandomIds().uid()}\n")
         for cgroup in self._cgroups:
             _create_cgroup(cgroup)
         controllers = " ".join(path.name for path in _hierarchies() if (path / "tasks").exists())

@@ -68,3 +68,13 @@ def run_upgrade(machine: Machine, command: str) -> dict[str, Any]:
 def selected_release(machine: Machine) -> str:
     """Return the id of the release that a machine's units run."""
     return machine.path("/opt/decube/current").readlink().name
+
+
+def pack_release(release: Release) -> str:
+    """Write the archive of a release in a lab's media, and return its path on the machines."""
+    directory = release.directory
+    archive = directory.with_name(f"{directory.name}.tar.gz")
+    options = ["--use-compress-program=gzip -1", "--directory", str(directory.parent)]
+    done = subprocess.run(["tar", *options, "-cf", archive, directory.name], check=False)
+    assert done.returncode <= 1  # tar takes another test's new hard link for a change.
+    return f"/media/{archive.name}"

@@ -105,6 +105,9 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
     "virtual-addresses.md": {
         "": "it needs three machines; see tests/integration/installation/test_virtual_addresses.py",
     },
+    "all-machines.md": {
+        "": "it needs five machines; see tests/integration/installation/test_all_machines.py",
+    },
     "upgrade.md": {
         "sudo decube upgrade --release-key": _SIGNED,
         "sudo sh install.sh": _SIGNED,

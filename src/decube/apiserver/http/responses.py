@@ -75,7 +75,7 @@ class Response:
 
 
 class RelayedResponse(Response):
-    """The response of an extension API server, whose body may be any user's file."""
+    """A response whose body may be any user's file, as from an extension API server."""
 
     __slots__ = ()
 

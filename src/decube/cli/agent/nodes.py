@@ -33,6 +33,7 @@ app = App(
 )
 app.command("decube.cli.orchestrator.get:list_nodes", name="list")
 app.command("decube.cli.agent.retire:retire", name="retire")
+app.command("decube.cli.agent.reboot:reboot", name="reboot")
 token_app = App(name="token", help="Tokens with which machines join.", version_flags=[])
 app.command(token_app)
 

@@ -6,7 +6,15 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 from cyclopts import App, Parameter
 
-from decube.cli.installation.options import Containerd, DryRun, Host, Name, PublicIp, ReleaseKeys
+from decube.cli.installation.options import (
+    Containerd,
+    DryRun,
+    Host,
+    Name,
+    PublicIp,
+    ReleaseKeys,
+    TrustKeys,
+)
 from decube.cli.options import ObjectOutput
 from decube.cli.terminal.errors import report
 from decube.kit.errors import DecubeError, Invalid
@@ -74,6 +82,7 @@ def install(
     public_ip: PublicIp = "",
     containerd: Containerd = None,
     release_keys: ReleaseKeys = (),
+    trust_keys: TrustKeys = (),
     config: Annotated[
         Path | None, Parameter(help="A file with settings for /etc/decube/config.yaml.")
     ] = None,
@@ -109,6 +118,7 @@ def install(
     from decube.installation.identity import Identity
     from decube.installation.plan import plan_install
     from decube.installation.release_keys import read_key_options
+    from decube.installation.updater.setup import read_trust_options
 
     given = read_options(config, dict(map(split_set_option, assignments)) | virtual.as_settings())
     restore = _prepare_restore(snapshot)
@@ -118,6 +128,7 @@ def install(
         public_ip=public_ip,
         containerd=containerd,
         release_keys=read_key_options(release_keys),
+        trusted_keys=read_trust_options(trust_keys),
     )
     with changing_machine("install", _WITHOUT_SYSTEMD) as layout:
         plan = plan_install(layout, identity, given, restore, report_wait)

@@ -5,7 +5,15 @@ from typing import Annotated, Final, Literal
 
 from cyclopts import App, Parameter
 
-from decube.cli.installation.options import Containerd, DryRun, Host, Name, PublicIp, ReleaseKeys
+from decube.cli.installation.options import (
+    Containerd,
+    DryRun,
+    Host,
+    Name,
+    PublicIp,
+    ReleaseKeys,
+    TrustKeys,
+)
 from decube.cli.options import ObjectOutput
 from decube.cli.terminal.inputs import read_input
 from decube.kit.errors import Invalid, system_reason
@@ -18,6 +26,10 @@ _WITHOUT_SYSTEMD: Final = {
     "executor": _RUN + "decube executor start --user nobody --server URL --token-file FILE\n"
     "  `decube access tokens create --executor NAME` on a server creates that token",
 }
+TokenFile = Annotated[
+    Path | None,
+    Parameter(help="A file with the token; - is standard input.", allow_leading_hyphen=True),
+]
 app = App(name="join", version_flags=[])
 
 
@@ -29,10 +41,7 @@ def join(
     token: Annotated[
         str, Parameter(help="What `decube install` or `decube nodes token create` printed.")
     ] = "",
-    token_file: Annotated[
-        Path | None,
-        Parameter(help="A file with the token; - is standard input.", allow_leading_hyphen=True),
-    ] = None,
+    token_file: TokenFile = None,
     role: Annotated[
         Literal["server", "node", "executor"],
         Parameter(name="--as", help="A node runs pods, an executor jobs. A server is both, too."),
@@ -45,6 +54,7 @@ def join(
     public_ip: PublicIp = "",
     containerd: Containerd = None,
     release_keys: ReleaseKeys = (),
+    trust_keys: TrustKeys = (),
     dry_run: DryRun = False,
     output: ObjectOutput = "table",
 ) -> None:
@@ -69,6 +79,7 @@ def join(
     from decube.installation.layout import Layout
     from decube.installation.plan import plan_following, plan_join
     from decube.installation.release_keys import read_key_options
+    from decube.installation.updater.setup import read_trust_options
 
     if replace and role != "server":
         hint = f"for a node or executor, run `decube nodes retire {replace}` and then join"
@@ -79,6 +90,7 @@ def join(
         public_ip=public_ip,
         containerd=containerd,
         release_keys=read_key_options(release_keys),
+        trusted_keys=read_trust_options(trust_keys),
     )
     has_only_address = not (token or token_file) and role == "node" and identity == Identity()
     follows = has_only_address and Layout().record.exists()

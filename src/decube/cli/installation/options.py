@@ -29,6 +29,15 @@ Containerd = Annotated[
         "`machine` uses the one at /run/containerd/containerd.sock."
     ),
 ]
+TrustKeys = Annotated[
+    tuple[str, ...],
+    Parameter(
+        name="--trust-key",
+        help="Let the cluster reboot this machine, and upgrade it to releases that this public "
+        "key of minisign has signed; can be repeated. `none` allows only reboots.",
+        negative=(),
+    ),
+]
 ReleaseKeys = Annotated[
     tuple[str, ...],
     Parameter(

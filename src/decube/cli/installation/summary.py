@@ -7,6 +7,7 @@ from typing import Any, Final
 from decube.installation.credentials import create_invitation
 from decube.installation.layout import UNITS, Layout
 from decube.installation.plan import Plan
+from decube.installation.release_keys import read_release_keys
 from decube.installation.server_list import read_server_state
 from decube.installation.services import is_server_waiting
 from decube.kit.net.addresses import Address
@@ -32,9 +33,12 @@ def summarize(layout: Layout, plan: Plan) -> dict[str, Any]:
         invitation = create_invitation(layout, str(address), _TOKEN_TTL_S)
         for_nodes = create_invitation(layout, str(address), _TOKEN_TTL_S, role="node")
         server = shlex.quote(str(address))  # Shells expand the brackets of an IPv6 address.
+        trust = "".join(
+            f" --trust-key {key.text}" for key in read_release_keys(layout.trusted_keys)
+        )
         summary["join"] = {
-            "server_command": f"decube join {server} --token {invitation.token} --as server",
-            "node_command": f"decube join {server} --token {for_nodes.token}",
+            "server_command": f"decube join {server} --token {invitation.token} --as server{trust}",
+            "node_command": f"decube join {server} --token {for_nodes.token}{trust}",
             "address": invitation.address,
             "token": invitation.token,
             "expires": invitation.expires,

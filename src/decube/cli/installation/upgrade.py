@@ -6,8 +6,10 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 from cyclopts import App, Parameter
 
-from decube.cli.installation.options import ReleaseKeys
+from decube.cli.installation.all_machines import AllMachines, create_key_files, upgrade_all
+from decube.cli.installation.options import ReleaseKeys, TrustKeys
 from decube.cli.options import Address, ObjectOutput, Timeout
+from decube.cli.orchestrator.options import Cluster
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.client.rest import DEFAULT_ADDRESS
@@ -28,6 +30,11 @@ Internal = Annotated[bool, Parameter(show=False, negative=())]
 File = Annotated[
     Path | None, Parameter(help="The archive or the .deb of a release, or its directory.")
 ]
+MoreFiles = Annotated[Path, Parameter(help="With --all: the files for other architectures.")]
+CreateKey = Annotated[
+    Path | None,
+    Parameter(help="Only write a new secret key for --sign-key to this file, and FILE.pub."),
+]
 DryRun = Annotated[
     bool,
     Parameter(
@@ -37,7 +44,7 @@ DryRun = Annotated[
 ]
 Kubeconfig = Annotated[
     Path | None,
-    Parameter(help="For --dry-run without a file: the kubeconfig of the cluster to check."),
+    Parameter(help="The cluster, for --all and for --dry-run without a file."),
 ]
 Rollback = Annotated[
     bool, Parameter(negative=(), help="Return to the previous release, keeping the data.")
@@ -65,19 +72,23 @@ HealthTimeout = Annotated[
 def upgrade(
     file: File = None,
     /,
-    *,
+    *more_files: MoreFiles,
+    cluster: AllMachines = AllMachines(),
     dry_run: DryRun = False,
     rollback: Rollback = False,
     restore_snapshot: RestoreSnapshot = False,
     allow_downgrade: AllowDowngrade = False,
     force: Force = False,
     release_keys: ReleaseKeys = (),
+    trust_keys: TrustKeys = (),
+    create_key: CreateKey = None,
     kubeconfig: Kubeconfig = None,
     address: Address = DEFAULT_ADDRESS,
     timeout: HealthTimeout = Duration.of_seconds(300),
     output: ObjectOutput = "table",
     describe: Internal = False,
     service: Internal = False,
+    updater: Internal = False,
 ) -> int:
     """Upgrade this machine without stopping its containers and jobs.
 
@@ -87,10 +98,10 @@ def upgrade(
     without a file, the command follows it, or shows how the last one ended.
 
     Upgrade the servers first, one after another, and then the other machines.
+    --all does that, for machines that were given the signer's --trust-key.
     To skip minor versions, run the new release's own command, or install.sh.
     A dry run lists the Kubernetes objects that the release of this command
     migrates. Without a file it does only that, for any running server.
-
     If the machine has release keys, SHA256SUMS and SHA256SUMS.minisig must be
     beside the file. --release-key without a file only adds the key.
 
@@ -99,29 +110,18 @@ def upgrade(
         sudo decube upgrade decube-VERSION-x86_64.tar.gz --dry-run
         sudo decube upgrade decube-VERSION-x86_64.tar.gz
         sudo decube upgrade --rollback
+        decube upgrade decube-VERSION-x86_64.tar.gz --all
         sudo new-release/bin/decube upgrade decube-VERSION-x86_64.tar.gz
         new-release/bin/decube upgrade --dry-run
     """
-    _validate_options(file, rollback=rollback, restore_snapshot=restore_snapshot)
+    is_change, is_for_all = bool(file or rollback), bool(more_files or cluster != AllMachines())
+    commands = bool(trust_keys) + bool(create_key) + (is_change or is_for_all)
+    _validate_options(file, commands, rollback=rollback, restore_snapshot=restore_snapshot)
     import_structlog()
-    from decube.cli.installation import affected_objects
-    from decube.installation.layout import Layout
-    from decube.installation.release_keys import read_key_options
-    from decube.installation.steps import require_root
+    if describe or service or updater:
+        return _serve_other_process(describe=describe, updater=updater)
     from decube.installation.upgrade import preparation
 
-    keys = read_key_options(release_keys)
-    if keys and file is None and not rollback:
-        return _add_release_keys(keys, output, dry_run=dry_run)
-    if dry_run and file is None and not rollback:
-        affected_objects.print_for_cluster(kubeconfig, address, output)
-        return 0
-    require_root("upgrade")
-    layout = Layout()
-    installation = preparation.require_installation(layout)
-    if describe or service:
-        _serve_other_process(layout, installation, describe=describe)
-        return 0
     options = preparation.UpgradeOptions(
         file=file,
         timeout_s=timeout.seconds,
@@ -129,16 +129,57 @@ def upgrade(
         force=force,
         allow_downgrade=allow_downgrade,
         restore_snapshot=restore_snapshot,
-        release_keys=keys,
+        release_keys=_read_keys(release_keys),
     )
-    return _run_upgrade(layout, options if file is not None or rollback else None, output)
+    connection = Cluster(kubeconfig=kubeconfig, address=address)
+    if is_for_all:
+        return upgrade_all(cluster, options, more_files, connection, output, rollback=rollback)
+    if is_change:
+        return _run_upgrade(options, output)
+    return _run_without_release(options, trust_keys, create_key, connection, output)
 
 
-def _run_upgrade(layout: "Layout", options: "UpgradeOptions | None", output: str) -> int:
+def _run_without_release(
+    options: "UpgradeOptions",
+    trust_keys: tuple[str, ...],
+    create_key: Path | None,
+    cluster: Cluster,
+    output: str,
+) -> int:
+    """Create or add keys, list the objects to migrate, or follow the latest upgrade."""
+    from decube.cli.installation import affected_objects
+
+    if create_key is not None:
+        return create_key_files(create_key, output, dry_run=options.dry_run)
+    if options.release_keys or trust_keys:
+        return _add_keys(options.release_keys, trust_keys, output, dry_run=options.dry_run)
+    if options.dry_run:
+        affected_objects.print_for_cluster(cluster.kubeconfig, cluster.address, output)
+        return 0
+    return _run_upgrade(None, output)
+
+
+def _read_keys(values: tuple[str, ...]) -> "Keys":
+    from decube.installation.release_keys import read_key_options
+
+    return read_key_options(values)
+
+
+def _require_installed_release() -> tuple["Layout", "Installation"]:
+    from decube.installation.layout import Layout
+    from decube.installation.steps import require_root
+    from decube.installation.upgrade.preparation import require_installation
+
+    require_root("upgrade")
+    return (layout := Layout()), require_installation(layout)
+
+
+def _run_upgrade(options: "UpgradeOptions | None", output: str) -> int:
     """Begin an upgrade and follow it. Without options, follow the latest one."""
     from decube.cli.installation import affected_objects
     from decube.installation.upgrade.preparation import begin_upgrade
 
+    layout, _ = _require_installed_release()
     announce = print_line if output == "table" else report
     if options is not None:
         planned = begin_upgrade(layout, options, announce)
@@ -150,27 +191,34 @@ def _run_upgrade(layout: "Layout", options: "UpgradeOptions | None", output: str
     return _follow_upgrade(layout, announce, output)
 
 
-def _serve_other_process(layout: "Layout", installation: "Installation", *, describe: bool) -> None:
-    """Run `--describe` or `--service`. Other releases rely on both."""
+def _serve_other_process(*, describe: bool, updater: bool) -> int:
+    """Run `--describe`, `--service` or `--updater`. Other releases rely on all three."""
+    if updater:
+        from decube.installation.updater.main import run_updater
+
+        run_updater(print_line)
+        return 0
     from decube.installation.upgrade import checks, procedure
 
+    layout, installation = _require_installed_release()
     if describe:
         print_object(checks.describe_own_release(layout, installation), "json")
     else:
         procedure.run_service(layout, installation, print_line)
+    return 0
 
 
-def _add_release_keys(keys: "Keys", output: str, *, dry_run: bool) -> int:
+def _add_keys(keys: "Keys", trust_keys: tuple[str, ...], output: str, *, dry_run: bool) -> int:
     from decube.cli.installation.execution import execute_steps
-    from decube.installation.layout import Layout
     from decube.installation.release_keys import release_key_steps
-    from decube.installation.steps import exclusive_changes, require_root
-    from decube.installation.upgrade.preparation import require_installation
+    from decube.installation.steps import exclusive_changes
+    from decube.installation.updater.setup import read_trust_options, updater_steps
 
-    require_root("upgrade")
-    require_installation(layout := Layout())
+    trusted = read_trust_options(trust_keys)
+    layout, installation = _require_installed_release()
     with exclusive_changes(layout):
         steps = [*release_key_steps(layout.release_keys, keys)]
+        steps += updater_steps(layout, installation, trusted) if trust_keys else ()
         result = execute_steps(steps, output, dry_run=dry_run)
     if output != "table":
         print_object(result, output)
@@ -187,7 +235,11 @@ def _follow_upgrade(layout: "Layout", announce: Callable[[str], None], output: s
         raise
 
 
-def _validate_options(file: Path | None, *, rollback: bool, restore_snapshot: bool) -> None:
+def _validate_options(
+    file: Path | None, commands: int, *, rollback: bool, restore_snapshot: bool
+) -> None:
+    if commands > 1:
+        raise Invalid("--trust-key and --create-key are each a command of their own")
     if rollback and file is not None:
         raise Invalid("give either a file or --rollback", field="rollback")
     if restore_snapshot and not rollback:

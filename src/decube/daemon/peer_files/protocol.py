@@ -15,7 +15,8 @@ KEYS_MAX: Final = 500
 Key = Annotated[
     str,
     msgspec.Meta(
-        pattern=r"\A(snapshots|job-logs|job-files|images)(/[A-Za-z0-9][A-Za-z0-9._-]{0,200}){0,3}\Z"
+        pattern=r"\A(snapshots|job-logs|job-files|images|releases)"
+        r"(/[A-Za-z0-9][A-Za-z0-9._-]{0,200}){0,3}\Z"
         r"|\Abackups(/[a-z0-9][A-Za-z0-9._-]{0,200}){0,5}\Z"
     ),
 ]

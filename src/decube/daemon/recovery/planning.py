@@ -12,6 +12,7 @@ from decube.api.leases import recovery as leases
 from decube.apiserver.identity import recovery as kubernetes
 from decube.jobs import recovery as jobs
 from decube.kit.errors import Conflict
+from decube.machine_plans.recovery import stop_restored_plan
 from decube.model.recovery import (
     TIMELINE_KEY,
     RecoveryPlan,
@@ -20,7 +21,7 @@ from decube.model.recovery import (
     Timeline,
     read_timeline,
 )
-from decube.model.reserved_keys import SIGNING_KEYS_PREFIX
+from decube.model.reserved_keys import MACHINE_PLAN_KEY, SIGNING_KEYS_PREFIX
 from decube.model.timestamps import rfc3339
 from decube.objects.kind import ROOT
 from decube.store.embedded.dump import scan_dump
@@ -40,7 +41,9 @@ RUNS: Final = f"{ROOT}runs/".encode()
 _JOBS: Final = f"{ROOT}jobs/".encode()
 _JOB_PREFIXES: Final = (_JOBS, *jobs.PREFIXES)
 _PREFIXES: Final = tuple(
-    sorted((*_JOB_PREFIXES, *access.PREFIXES, *kubernetes.PREFIXES, leases.PREFIX))
+    sorted(
+        (*_JOB_PREFIXES, *access.PREFIXES, *kubernetes.PREFIXES, leases.PREFIX, MACHINE_PLAN_KEY)
+    )
 )
 _END: Final = KeyRange.prefix(max(*_PREFIXES, TIMELINE_KEY)).end
 _OPERATIONS_MAX: Final = 100
@@ -106,6 +109,7 @@ def plan_recovery(rollback: Rollback, *, end_tokens: bool = False) -> RecoveryPl
     plan = RecoveryPlan()
     jobs.plan_jobs(rollback, plan)
     leases.report_ended_leases(rollback, plan)
+    stop_restored_plan(rollback, plan)
     if rollback.cause == "restore":
         access.plan_revocations(rollback, plan)
         kubernetes.plan_post_restore_auth_cleanup(rollback, plan)

@@ -19,7 +19,7 @@ from decube.doctor.checks.network import server_urls
 from decube.doctor.findings import Check, Result, ok_unless
 from decube.installation import systemd
 from decube.installation.checks import check_shared_containerd_paths
-from decube.installation.layout import CONTAINERD_UNIT, UNITS
+from decube.installation.layout import CONTAINERD_UNIT, UNITS, UPDATER_UNIT
 from decube.installation.local_server import fetch_public
 from decube.installation.release_keys import describe_keys, read_release_keys
 from decube.installation.releases import current_release
@@ -172,7 +172,7 @@ def installed_units(target: Target) -> list[str]:
         return []
     return [
         unit
-        for unit in (CONTAINERD_UNIT, *UNITS.values())
+        for unit in (CONTAINERD_UNIT, *UNITS.values(), UPDATER_UNIT)
         if unit in expected or (target.layout.units / unit).exists()
     ]
 

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 WORKLOADS_CHECK: Final = "cluster/workloads"
 _SOURCES: Final = (
     *("kubernetes", "images", "schedules", "runs", "executors", "jobsources", "issuers", "roles"),
-    *("backups", "alerts"),
+    *("backups", "alerts", "machine-plans"),
 )
 """Other checks apply the rules of the other sources, and of nodes, also without a server."""
 _SERVER_REASONS: Final = (

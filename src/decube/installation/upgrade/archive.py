@@ -12,11 +12,14 @@ import os
 import shutil
 import tarfile
 import zlib
+from contextlib import suppress
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from decube.kit.errors import Damaged, Exhausted, Invalid
-from decube.kit.release import MANIFEST
+from decube.kit.release import MANIFEST, ReleaseManifest
 
 if TYPE_CHECKING:
     from typing import IO
@@ -24,6 +27,7 @@ if TYPE_CHECKING:
 _AR_MAGIC: Final = b"!<arch>\n"
 _AR_HEADER_BYTES: Final = 60
 _BLOCK_BYTES: Final = 4096
+_MANIFEST_BYTES_MAX: Final = 16 << 20
 _EXPECTED: Final = "give the .tar.gz or the .deb of a release, or the directory of an unpacked one"
 _DOWNLOAD_AGAIN: Final = "download or copy it again"
 
@@ -50,6 +54,22 @@ def unpack_release(file: Path, content: IO[bytes], directory: Path, bytes_max: i
         raise Invalid(f"{file} contains no release of DeCube", field="file", hint=_EXPECTED)
     _create_links(manifests[0].parent, links)
     return manifests[0].parent
+
+
+def read_archive_manifest(file: Path, content: IO[bytes]) -> ReleaseManifest:
+    """Return the manifest of the release in a file. Raises `Invalid`, `Damaged` and `OSError`."""
+    _seek_to_tar(content, file)
+    try:
+        with tarfile.open(fileobj=content) as archive:
+            for member in archive:
+                is_manifest = PurePosixPath(member.name).name == MANIFEST and member.isreg()
+                if is_manifest and (opened := archive.extractfile(member)):
+                    with suppress(msgspec.DecodeError):  # A library's file of the same name.
+                        text = opened.read(_MANIFEST_BYTES_MAX)
+                        return msgspec.json.decode(text, type=ReleaseManifest)
+    except (tarfile.TarError, EOFError, zlib.error, lzma.LZMAError, gzip.BadGzipFile) as error:
+        raise Damaged(f"{file} is damaged, or not an archive", hint=_DOWNLOAD_AGAIN) from error
+    raise Invalid(f"{file} contains no release of DeCube", field="file")
 
 
 def _seek_to_tar(opened: IO[bytes], file: Path) -> None:

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from decube.installation.layout import CONTAINERD_UNIT, UNITS
+from decube.installation.layout import CONTAINERD_UNIT, UNITS, UPDATER_UNIT
 from decube.installation.release_keys import read_release_keys, release_key_steps
 from decube.installation.releases import current_release, install_release, verify_release
 from decube.installation.services import is_server_waiting
@@ -22,7 +22,15 @@ from decube.installation.upgrade.archive import unpack_release
 from decube.installation.upgrade.health import responding_server
 from decube.installation.upgrade.record import Release, Upgrade, read_upgrade, write_upgrade
 from decube.installation.upgrade.verification import check_unsigned_directory, open_verified
-from decube.kit.errors import Conflict, Exhausted, Invalid, NotFound, Unavailable, system_reason
+from decube.kit.errors import (
+    Conflict,
+    Denied,
+    Exhausted,
+    Invalid,
+    NotFound,
+    Unavailable,
+    system_reason,
+)
 from decube.kit.files import PARTIAL, sync_directory
 from decube.kit.release import MANIFEST, read_manifest
 
@@ -49,6 +57,8 @@ class UpgradeOptions:
     restore_snapshot: bool = False
     release_keys: Keys = ()
     """Accepted besides those of the machine, to which they are added after the checks."""
+    only_keys: Keys | None = None
+    """For a file from the cluster: one of these must have signed it, whatever the machine has."""
 
 
 def require_installation(layout: Layout) -> Installation:
@@ -107,6 +117,8 @@ def _unpacked_target(
         yield _previous_release(layout, latest)
         return
     keys = tuple(dict.fromkeys((*read_release_keys(layout.release_keys), *options.release_keys)))
+    if options.only_keys is not None and not (keys := options.only_keys):
+        raise Denied("this machine trusts no key")  # No keys would mean no verification.
     if file.is_dir():
         directory = file.resolve()
         if keys:
@@ -160,7 +172,7 @@ def _plan_upgrade(
 def _installed_release(layout: Layout) -> Release:
     """Describe the current release without running it, because it may be the broken one."""
     directory = layout.current_release.resolve()
-    files = (layout.units / unit for unit in (CONTAINERD_UNIT, *UNITS.values()))
+    files = (layout.units / unit for unit in (CONTAINERD_UNIT, *UNITS.values(), UPDATER_UNIT))
     return Release(
         id=directory.name,
         version=read_manifest(directory).version,

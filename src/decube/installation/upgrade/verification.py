@@ -50,7 +50,7 @@ def open_verified(
             if checksums is None:
                 announce(f"no {CHECKSUMS} is beside the file")
             else:
-                _check_digest(file, original, checksums, announce)
+                check_digest(file, original, checksums, announce)
             yield original
         return
     signature = _read_small_file(file.with_name(SIGNATURE))
@@ -66,7 +66,7 @@ def open_verified(
                 message = f"there is not enough space in {scratch} to verify the release"
                 raise Exhausted(message, hint="free space on that disk")
             copy.write(chunk)
-        _check_digest(file, copy, checksums, announce)
+        check_digest(file, copy, checksums, announce)
         yield copy
 
 
@@ -113,7 +113,7 @@ def _check_signature(file: Path, content: bytes, checksums: bytes, keys: Keys) -
     return signature.key_id
 
 
-def _check_digest(
+def check_digest(
     file: Path, content: IO[bytes], checksums: bytes, announce: Callable[[str], None]
 ) -> None:
     """Compare the whole content with the list, and rewind it."""

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from decube.jobs.executor.pause import PAUSE_S, PAUSE_STATUS
 from decube.jobs.executor.session import ExecutorInfo, SessionKeeper, is_session_over
 from decube.jobs.executor.tracker import AttemptTracker
 from decube.kit.backoff import Backoff
@@ -66,6 +67,7 @@ class ExecutorWorker:
         )
         self._is_draining = False
         self._is_grace_over = False
+        self._pause: asyncio.TimerHandle | None = None
 
     async def run(self) -> None:
         """Poll for runs and execute them until `drain` completes.
@@ -96,6 +98,20 @@ class ExecutorWorker:
         asyncio.get_running_loop().call_later(grace_s, self._stop_all_jobs)
         self._freed.set()
         self._poller.interrupt(if_full=False)
+
+    def pause(self) -> None:
+        """Accept no new runs for `PAUSE_S`, and tell systemd how many are left."""
+        if self._pause is None:
+            self._poller.interrupt(if_full=False)
+        else:
+            self._pause.cancel()
+        self._pause = asyncio.get_running_loop().call_later(PAUSE_S, self._end_pause)
+        notify_systemd(f"STATUS={PAUSE_STATUS}{len(self._tracker.running)}")
+
+    def _end_pause(self) -> None:
+        self._pause = None
+        notify_systemd("STATUS=registered")
+        self._on_capacity_freed()
 
     def _stop_all_jobs(self) -> None:
         self._is_grace_over = True
@@ -130,7 +146,8 @@ class ExecutorWorker:
         """Long-poll for attempts to start and to stop, until the executor is drained."""
         backoff = Backoff()
         while not self._is_drained:
-            free = 0 if self._is_draining else max(0, self._capacity - len(self._tracker.running))
+            is_closed = self._is_draining or self._pause is not None
+            free = 0 if is_closed else max(0, self._capacity - len(self._tracker.running))
             if not free and not self._is_draining and not await self._stays_at_capacity():
                 continue
             try:

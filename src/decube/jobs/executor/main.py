@@ -18,6 +18,7 @@ from decube.jobs.executor.data_directory import lock_data_directory, wait_until_
 from decube.jobs.executor.executor import ExecutorWorker
 from decube.jobs.executor.identity import IdentityRuntime
 from decube.jobs.executor.isolation import Sandboxes, isolation_problem, sandboxes_of
+from decube.jobs.executor.pause import PAUSE_SIGNAL
 from decube.jobs.executor.runtimes.simulated import SimulatedJobRuntime
 from decube.jobs.executor.runtimes.supervised import (
     containerd_runtime,
@@ -131,6 +132,7 @@ async def _run_executors(
     loop = asyncio.get_running_loop()
     for number in _SIGNALS:
         loop.add_signal_handler(number, stop)
+    loop.add_signal_handler(PAUSE_SIGNAL, executors[0].pause)  # Only a simulation has more.
     # On a terminal, SIGHUP means that it was closed.
     loop.add_signal_handler(signal.SIGHUP, stop if sys.stderr.isatty() else reopen_logs)
     tracking = asyncio.create_task(servers.run(), name="servers")

@@ -1,0 +1,182 @@
+"""Keeps the plan in the store. Any server advances it, by compare-and-swap, so none must lead."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+import structlog
+from msgspec.structs import replace
+
+from decube.kit.errors import Conflict, Corrupt, NotFound, Unavailable
+from decube.kit.ids import RandomIds
+from decube.machine_plans import progress
+from decube.machine_plans.types import Plan
+from decube.model.problems import Problem
+from decube.model.reserved_keys import MACHINE_PLAN_KEY
+from decube.store.types import KeyRange, Put, RangeRequest, Txn, has_revision
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Sequence
+
+    from decube.kit.clock import Clock
+    from decube.machine_plans.files import ReleaseChunks
+    from decube.machine_plans.types import (
+        Assignment,
+        Machine,
+        PlanChange,
+        PlanRequest,
+        ReleaseFile,
+        Report,
+    )
+    from decube.store.protocol import Store
+
+_READ: Final = RangeRequest(range=KeyRange(MACHINE_PLAN_KEY))
+_ATTEMPTS_MAX: Final = 10
+_log = structlog.get_logger("decube.machines")
+
+
+class MachinePlans:
+    """The operations on the cluster's plan. All raise `DecubeError`."""
+
+    def __init__(
+        self,
+        store: Store,
+        chunks: ReleaseChunks,
+        list_machines: Callable[[], Awaitable[Sequence[Machine]]],
+        clock: Clock,
+    ) -> None:
+        self._store = store
+        self.chunks = chunks
+        self._list_machines = list_machines
+        self._clock = clock
+        self._ids = RandomIds()
+        self._writing = asyncio.Lock()
+
+    async def create(self, request: PlanRequest, user: str) -> Plan:
+        """Replace a plan that does not run, or is unreadable, by one that waits for `start`."""
+        machines = await self._list_machines()
+        revision, value = await self._read_row()
+        try:
+            previous = progress.advance(_decode(value), self._now_s()) if revision else None
+        except Corrupt:
+            previous = None
+        plan = progress.create_plan(request, machines, previous, self._ids.request_id()[:12])
+        plan = replace(plan, created_by=user)
+        if not await self._write(plan, revision):
+            raise Conflict("the plan has changed meanwhile: try again")
+        return plan
+
+    async def get(self) -> Plan:
+        """Return the plan."""
+        return await self._update(lambda plan: plan)
+
+    async def change(self, verb: str, change: PlanChange, user: str) -> Plan:
+        """`start`, `resume` or `cancel` the plan that a command has seen."""
+
+        def apply(plan: Plan) -> Plan:
+            if plan.id != change.id:
+                raise Conflict(f"{plan.created_by} has replaced the plan with another one")
+            if verb == "start":
+                return progress.start(plan, self._now_s())
+            if verb == "resume":
+                return progress.resume(plan, change.skip, self._ids.request_id(), self._now_s())
+            return progress.cancel(plan, user)
+
+        return await self._update(apply)
+
+    async def report(self, name: str, report: Report) -> Assignment:
+        """Record the progress of a machine, and return what it is to do."""
+        try:
+            plan = await self._update(
+                lambda plan: progress.record(plan, name, report, self._now_s())
+            )
+        except NotFound:
+            return progress.assignment_of(None, name)
+        return progress.assignment_of(plan, name)
+
+    async def find_file(self, sha256: str, index: int) -> ReleaseFile:
+        """Return the file of an unfinished plan that has a chunk."""
+        for file in _needed_files(await self.get()):
+            if file.sha256 == sha256 and index < file.chunks:
+                return file
+        raise NotFound("the plan has ended, or has no such file")
+
+    async def remove_unneeded_files(self) -> None:
+        """Delete this server's chunks, except those of an unfinished plan."""
+        present = self.chunks.list_digests()  # First, or an upload could begin in between.
+        revision, value = await self._read_row()
+        needed = _needed_files(_decode(value)) if revision else ()
+        await self.chunks.remove(present - {file.sha256 for file in needed})
+
+    async def find_problems(self) -> list[Problem]:
+        """Return a warning about a plan that has stopped."""
+        revision, value = await self._read_row()
+        plan = progress.advance(_decode(value), self._now_s()) if revision else None
+        if plan is None or plan.state != "stopped":
+            return []
+        problem = Problem(
+            kind="MachinePlan",
+            resource="machineplans",
+            name=plan.id,
+            title=plan.work.action,
+            severity="warning",
+            reason="PlanStopped",
+            message=f"the {plan.work.action} of the machines has stopped: {plan.reason}",
+            next_step=f"`{plan.command} --status` says why; --resume continues, --cancel gives up",
+        )
+        return [problem]
+
+    async def _update(self, change: Callable[[Plan], Plan]) -> Plan:
+        _, stored, plan = await self._compute(change)
+        if plan == stored:
+            return plan
+        async with self._writing:  # Then only the other servers cause conflicts.
+            for _ in range(_ATTEMPTS_MAX):
+                revision, stored, plan = await self._compute(change)
+                if plan == stored or await self._write(plan, revision):
+                    _log_change(stored, plan)
+                    return plan
+        raise Unavailable("the plan changes too often: try again")
+
+    async def _compute(self, change: Callable[[Plan], Plan]) -> tuple[int, Plan, Plan]:
+        revision, value = await self._read_row()
+        if not revision:
+            raise NotFound("the cluster has no plan to upgrade or reboot its machines")
+        stored = _decode(value)
+        return revision, stored, progress.advance(change(stored), self._now_s())
+
+    async def _read_row(self) -> tuple[int, bytes]:
+        rows = (await self._store.range(_READ)).kvs
+        return (rows[0].mod_revision, rows[0].value) if rows else (0, b"")
+
+    async def _write(self, plan: Plan, revision: int) -> bool:
+        put = Put(MACHINE_PLAN_KEY, msgspec.json.encode(plan))
+        txn = Txn(compares=(has_revision(MACHINE_PLAN_KEY, revision),), success=(put,))
+        return (await self._store.txn(txn)).succeeded
+
+    def _now_s(self) -> int:
+        return int(self._clock.unix_s())
+
+
+def _decode(value: bytes) -> Plan:
+    try:
+        return msgspec.json.decode(value, type=Plan)
+    except msgspec.DecodeError as error:
+        raise Corrupt(
+            f"the stored plan is unreadable, and a new one replaces it: {error}"
+        ) from error
+
+
+def _needed_files(plan: Plan) -> tuple[ReleaseFile, ...]:
+    return plan.work.files if plan.state in ("running", "stopped") else ()
+
+
+def _log_change(before: Plan, plan: Plan) -> None:
+    fields = {"plan": plan.id, "action": plan.work.action}
+    if plan.state != before.state:
+        log = _log.warning if plan.state == "stopped" else _log.info
+        log("the machine plan has a new state", state=plan.state, reason=plan.reason, **fields)
+    elif plan.step == "apply" and plan.sequence != before.sequence:
+        _log.info("the machine plan begins a batch", machines=plan.batch, **fields)
