@@ -60,7 +60,7 @@ def index_problems(sightings: Iterable[Sighting]) -> dict[str, Sighting]:
 
 def group_problems(problems: Mapping[str, Sighting]) -> dict[str, Group]:
     """Return the groups by the keys of their root causes."""
-    causes = _Causes(problems)
+    causes = _CauseFinder(problems)
     groups: dict[str, Group] = {}
     for key, sighting in problems.items():
         chain = [key]
@@ -93,7 +93,7 @@ def _is_error(sighting: Sighting) -> bool:
     return sighting.problem.severity == "error"
 
 
-class _Causes:
+class _CauseFinder:
     """Finds the key of the direct cause of a problem."""
 
     def __init__(self, problems: Mapping[str, Sighting]) -> None:
