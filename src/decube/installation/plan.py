@@ -165,6 +165,9 @@ def plan_join(
     warnings = reject_problems(check_machine(layout, installation, server, networks))
     credentials = Credentials(layout, installation, role)
     units = services.render_units(layout, installation, server)
+    for other, warning in _locked_out_roles(credentials) if is_worker else ():
+        del units[UNITS[other]]  # It would never become ready.
+        warnings.append(warning)
     steps = [
         *release_key_steps(layout.release_keys, keys),
         *_machine_steps(layout, installation, server, units),
@@ -185,6 +188,15 @@ def plan_join(
         *updater_steps(layout, installation, identity.trusted_keys),
     ]
     return Plan(installation, server, warnings, steps)
+
+
+def _locked_out_roles(joining: Credentials) -> Iterator[tuple[Role, Finding]]:
+    """Yield the other roles of a machine that need a token too, as after its retirement."""
+    layout, installation = joining.layout, joining.installation
+    for role in installation.roles:
+        if role != joining.role and not Credentials(layout, installation, role).are_complete():
+            remedy = f"join again with --as {role}"
+            yield role, Finding(f"the {role} of this machine has no valid credential", remedy)
 
 
 def plan_following(layout: Layout, address: str) -> Plan:

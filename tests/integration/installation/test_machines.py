@@ -53,6 +53,14 @@ def renumber(machine: Machine, number: int) -> None:
     machine.address = machine.network.address
 
 
+def replace(lab: Lab, source: str, dead: Machine, new: Machine, via: Machine) -> None:
+    """Replace a server, and repeat the command."""
+    values = {"10.0.0.1": via.address, "TOKEN": create_token(via), "m2": dead.name}
+    script = f"{source}/bin/{command(lab, 'decube join 10.0.0.1', values)}"
+    new.run(script)
+    assert "nothing to change" in new.run(script)
+
+
 def node_address(server: Machine, name: str) -> str:
     status = json.loads(server.run(f"decube get node {name} -o json"))["status"]
     return str(status["addresses"][0]["address"])
@@ -97,7 +105,7 @@ def test_a_worker_follows_its_server_and_is_retired(lab: Lab, release: Release) 
     assert "started" in workloads.fetch_service(server, "db")
 
 
-def test_three_servers_are_moved_replaced_and_retired(lab: Lab, release: Release) -> None:
+def test_servers_are_moved_and_the_first_is_replaced(lab: Lab, release: Release) -> None:
     source = release.share(lab)
     first, second, third = install_cluster(lab, source)
     workloads.publish_job(first)
@@ -113,29 +121,30 @@ def test_three_servers_are_moved_replaced_and_retired(lab: Lab, release: Release
         assert node_address(third, moved.name) == moved.address
         assert f"{moved.address}:2380" in third.run("decube cluster members -o json")
 
-    def replace(dead: Machine, new: Machine, via: Machine) -> None:
-        values = {"10.0.0.1": via.address, "TOKEN": create_token(via), "m2": dead.name}
-        script = f"{source}/bin/{command(lab, 'decube join 10.0.0.1', values)}"
-        new.run(script)
-        assert "nothing to change" in new.run(script)
-
     first.cut_power()
     wait_for(second, "decube jobs run report --wait", workloads.JOB_OUTPUT)
-    replace(first, fourth := lab.add(), second)
+    replace(lab, source, first, fourth := lab.add(), second)
     wait_until_healthy([second, third, fourth])
     assert "m1" not in second.run("decube get nodes -o name")
 
+
+def test_a_server_is_replaced_under_its_name_and_another_is_retired(
+    lab: Lab, release: Release
+) -> None:
+    source = release.share(lab)
+    first, second, third = install_cluster(lab, source)
     (lab.media / "old").write_text(third.run("cat /var/lib/decube/agent/kubeconfig"))
     third.cut_power()
-    assert "cannot be removed" in second.attempt("decube nodes retire m4 --yes").stderr
+    wait_for(first, "! decube nodes retire m2 --dry-run 2>&1", "cannot be removed")
     third.erase_disk()
     third.boot()
-    replace(third, third, fourth)
-    wait_until_healthy([second, third, fourth])
+    replace(lab, source, third, third, second)
+    wait_until_healthy([first, second, third])
+    # The certificate's server is the first one, which the replacement did not call.
     assert "was retired" in third.attempt("decube get nodes --kubeconfig /media/old").stderr
 
-    assert "CAs and secrets" in third.run(
-        command(lab, "decube nodes retire worker-2", {"worker-2": "m2"}) + " --yes"
-    )
-    assert "was retired" in wait_for(second, f"! {AS_NODE} 2>&1", "was retired")
-    assert ready_nodes(third) == executors(fourth) == {"m3", "m4"}
+    retire = command(lab, "decube nodes retire worker-2", {"worker-2": "m2"})
+    assert "CAs and secrets" in third.run(f"{retire} --yes")
+    wait_for(second, f"! {AS_NODE} 2>&1", "was retired")
+    assert ready_nodes(third) == executors(first) == {"m1", "m3"}
+    wait_for(second, "! decube health 2>&1", "was removed")
