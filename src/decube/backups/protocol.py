@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine
 
 T = TypeVar("T")
-TASK_KIND: Final = "backup"
 _HEARTBEAT_S: Final = 5.0
 _SILENCE_S_MAX: Final = 30.0
 _LINE_BYTES_MAX: Final = 4 << 20

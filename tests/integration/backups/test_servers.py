@@ -90,7 +90,7 @@ def test_the_next_owner_of_a_name_gets_no_backups(teams: Teams) -> None:
     assert backups_of(teams.root, "reused").phases() == {backup: "Succeeded"}
 
 
-def test_a_failing_location_is_a_problem_until_a_backup_succeeds(teams: Teams) -> None:
+def test_a_failing_location_is_a_problem(teams: Teams) -> None:
     member = teams.add("broken")
     (obstacle := teams.server.directory / "data" / "backups" / "broken").parent.mkdir(exist_ok=True)
     obstacle.write_text("a file")
@@ -98,6 +98,23 @@ def test_a_failing_location_is_a_problem_until_a_backup_succeeds(teams: Teams) -
     assert reasons(member) == ["BackupFailed"]
     obstacle.unlink()
     backups_of(member).run("create")
+
+
+def test_default_is_restored_under_another_name(teams: Teams) -> None:
+    root = teams.root.within("default")
+    assert root.create(kinds.CONFIG_MAPS, "settings").is_ok
+    backups_of(root).run("create")
+    backups_of(root).run("restore", "--to-namespace", "other")
+    assert root.within("other").get(kinds.CONFIG_MAPS, "settings")["kind"] == "ConfigMap"
+
+
+def test_a_restored_namespace_has_its_schedule_again(teams: Teams) -> None:
+    backups = backups_of(teams.add("lost"))
+    backups.run("schedule", "@yearly")
+    backups.run("create")
+    teams.server.kubectl("delete", "namespace", "lost")
+    backups_of(teams.root, "lost").run("restore")
+    assert "@yearly" in backups.text("schedule")
 
 
 def test_the_secret_and_the_location_are_enough(tmp_path: Path) -> None:

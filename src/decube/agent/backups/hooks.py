@@ -41,7 +41,9 @@ class HookRunner:
 
     async def run_before(self, hooks: Sequence[Hook]) -> dict[Hook, str]:
         """Run the hooks `before` at the same time, and return the failures."""
-        await self._save([*self._load(), *(_PendingHook(hook) for hook in hooks if hook.after)])
+        new = [_PendingHook(hook) for hook in hooks if hook.after]
+        by_pod = {entry.hook.pod_uid: entry for entry in (*self._load(), *new)}
+        await self._save(list(by_pod.values()))
 
         async def run(hook: Hook) -> str:
             try:
@@ -64,27 +66,28 @@ class HookRunner:
         }
 
     async def run_after(self) -> list[str]:
-        """Run the pending hooks `after`, and return the failures. These hooks stay pending."""
+        """Run the pending hooks `after`, and return the failures. These hooks stay pending.
 
-        async def run(entry: _PendingHook) -> tuple[str, int]:
-            hook = entry.hook
+        So do those whose container is not running: after a reboot, the pause may be a file.
+        """
+        failures: list[str] = []
+        remaining: list[_PendingHook] = []
+
+        async def run(hook: Hook, tries: int) -> None:
             try:
-                container = await self._find_container(hook)
-                failure = container and await self._execute(hook, container, "after", hook.after)
+                if container := await self._find_container(hook):
+                    if not (failure := await self._execute(hook, container, "after", hook.after)):
+                        return
+                    failures.append(failure)
+                tries += 1
             except DecubeError as error:  # An outage of the runtime is not the hook's fault.
-                return f"pod {hook.pod}: cannot run the hook after: {error.message}", entry.tries
-            return failure, entry.tries + 1
+                failures.append(f"pod {hook.pod}: cannot run the hook after: {error.message}")
+            if tries < _AFTER_TRIES_MAX:
+                remaining.append(_PendingHook(hook, tries))
 
-        pending = self._load()
-        results = await run_all(*map(run, pending))
-        await self._save(
-            [
-                _PendingHook(entry.hook, tries)
-                for entry, (failure, tries) in zip(pending, results, strict=True)
-                if failure and tries < _AFTER_TRIES_MAX
-            ]
-        )
-        return [failure for failure, _ in results if failure]
+        await run_all(*(run(entry.hook, entry.tries) for entry in self._load()))
+        await self._save(remaining)
+        return failures
 
     async def _find_container(self, hook: Hook) -> str:
         labels = {POD_UID_LABEL: hook.pod_uid, CONTAINER_NAME_LABEL: hook.container}

@@ -18,6 +18,7 @@ from decube.backups.types import Backup, Restore, Volume
 from decube.images.references import REGISTRY
 from decube.kit.errors import Conflict, Denied, NotFound
 from decube.kube.kinds import NAMESPACES
+from decube.kube.metadata import uid_of
 from decube.transfer.items import CLAIM
 
 if TYPE_CHECKING:
@@ -52,11 +53,8 @@ async def run_restore(
         saved = _saved_volumes(backup, restore, claims)
         await volumes.plan(saved)
         writer = ObjectWriter(admin, user, source, overwrite=request.overwrite)
-        for obj in items:
-            if "namespace" not in obj["metadata"]:
-                await writer.write(obj)
-                if obj["kind"] == "Namespace" and writer.errors:
-                    raise Conflict(writer.errors[-1])
+        await _write_cluster_scoped(writer, restore.target, items)
+        await _resume_schedule(context, admin, backup, restore.target)
         await volumes.run(backup, claims, progress)
         results = tuple(volumes.results.values())
         await context.records.update(restore, volumes=results)
@@ -78,6 +76,28 @@ async def run_restore(
         replaced=writer.counts["replaced"],
         kept=writer.counts["kept"],
     )
+
+
+async def _write_cluster_scoped(writer: ObjectWriter, target: str, items: list[Object]) -> None:
+    """Write the namespace first. A backup of `default` lacks it, as each cluster has that."""
+    blank = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": target}}
+    await writer.write(next((obj for obj in items if obj["kind"] == "Namespace"), blank))
+    if writer.errors:
+        raise Conflict(writer.errors[0])
+    for obj in items:
+        if "namespace" not in obj["metadata"] and obj["kind"] != "Namespace":
+            await writer.write(obj)
+
+
+async def _resume_schedule(
+    context: BackupContext, admin: KubernetesClient, backup: Backup, target: str
+) -> None:
+    """Give a deleted namespace that comes back its own schedule again."""
+    schedule = (await context.records.schedules()).get(target)
+    if schedule is not None and schedule.namespace_uid == backup.namespace_uid:
+        uid = uid_of(await admin.get(NAMESPACES, "", target))
+        if uid != schedule.namespace_uid:
+            await context.records.put_schedule(replace(schedule, namespace_uid=uid), schedule)
 
 
 def _impersonation(restore: Restore) -> list[tuple[str, str]]:
