@@ -367,12 +367,7 @@ class Router:
         if request.path.rstrip("/") == "/version":
             return await self._serve_version(request)
         if request.path.startswith((HISTORY_PATH, WHY_PATH, MONITORING_PATH)):
-            user = await self.access.authenticate_request(request)
-            await self._flow_control.admit(request, user)
-            if request.path.startswith(MONITORING_PATH):
-                return await self._monitoring.handle(user, request)
-            handler = self.diagnosis if request.path.startswith(WHY_PATH) else self.history
-            return await handler.handle(user, request)
+            return await self._route_inspection_request(request)
         if request.path.startswith(IMAGES_PATH) and self._images is not None:
             return await self._route_image_request(self._images, request)
         if request.path.startswith(_BACKUP_PATHS) and self._backups is not None:
@@ -393,6 +388,16 @@ class Router:
             node = request.path.removeprefix(VIRTUAL_ADDRESSES_PATH)
             return await self._virtual_addresses.handle(user, request, node)
         return await self._node_join.handle(request)
+
+    async def _route_inspection_request(
+        self, request: ApiRequest
+    ) -> Response | ChunkedResponse | HijackedResponse:
+        user = await self.access.authenticate_request(request)
+        await self._flow_control.admit(request, user)
+        if request.path.startswith(MONITORING_PATH):
+            return await self._monitoring.handle(user, request)
+        handler = self.diagnosis if request.path.startswith(WHY_PATH) else self.history
+        return await handler.handle(user, request)
 
     async def _route_image_request(
         self, service: Callable[[], ImageService], request: ApiRequest

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
 import pytest
@@ -10,6 +11,7 @@ from tests.support.orchestrator.backups import Backups, restic_on_path
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.orchestrator.teams import Teams
 from tests.support.waiting import wait_until
+from tools.servers import EtcdProcess
 
 from decube.kube import kinds
 
@@ -160,3 +162,64 @@ def test_a_schedule_takes_backups_and_lets_old_ones_expire(teams: Teams) -> None
 
     wait_until(has_replaced_one, "two scheduled backups", 200)
     assert not backups.run("schedule", "--off")["schedules"]
+
+
+@pytest.mark.slow  # two starts of a server, and the wait for a rotation
+def test_backups_outlast_a_rotation_and_name_a_wrong_secret(tmp_path: Path) -> None:
+    (location := tmp_path / "location").mkdir()
+    (file := tmp_path / "secret").write_text(SECRET)
+    settings = {"DECUBE_SNAPSHOT_LOCATION": str(location), "DECUBE_CLUSTER_SECRET_FILE": str(file)}
+    rotated = SECRET[::-1]
+
+    def server(name: str) -> Orchestrator:
+        (tmp_path / name).mkdir()
+        return Orchestrator(tmp_path / name, **settings)
+
+    with restic_on_path(tmp_path):
+        with server("old") as old:
+            old.ensure_started()
+            backup = Backups(old).run("create")["id"]
+            file.write_text(f"{rotated}\n{SECRET}\n")
+            keys = location / "backups" / "default" / "objects" / "keys"
+            wait_until(lambda: len(list(keys.glob("?" * 64))) == 3, "a key for the new secret")
+        file.write_text(SECRET.swapcase())
+        with server("new") as new:
+            new.ensure_started()
+            assert "another cluster secret" in Backups(new).error("restore")
+            assert "another cluster secret" in Backups(new).error("create")
+            file.write_text(f"{SECRET.swapcase()}\n{rotated}\n")
+            assert Backups(new).run("restore")["request"]["backup"] == backup
+
+
+@pytest.mark.slow  # two servers, and a failover
+def test_without_a_shared_location_servers_read_the_backups_of_others(tmp_path: Path) -> None:
+    with restic_on_path(tmp_path), EtcdProcess(tmp_path) as etcd, ExitStack() as stack:
+        etcd.ensure_started()
+
+        def start(name: str) -> Orchestrator:
+            (tmp_path / name).mkdir()
+            settings = {
+                "DECUBE_STORE_BACKEND": "etcd",
+                "DECUBE_STORE_ENDPOINTS": etcd.etcd_address,
+                "DECUBE_STORE_LEADER_TTL": "5s",
+                "DECUBE_CLUSTER_SECRET": SECRET,
+                "DECUBE_NODE_ID": name,
+            }
+            server = stack.enter_context(Orchestrator(tmp_path / name, **settings))
+            server.ensure_started()
+            return server
+
+        first, second = start("a"), start("b")
+        backups = Backups(second)
+        second.kubectl("create", "configmap", "settings")
+        old = backups.run("create")
+        first.kill()
+        new = backups.run("create")
+        assert (old["server"], new["server"]) == ("a", "b")
+        backups.run("verify", new["id"])
+        first.ensure_started()
+        wait_until(lambda: backups.phases()[old["id"]] == "Succeeded", "the other server", 60)
+        backups.run("restore", old["id"], "--to-namespace", "copy")
+        assert "settings" in second.kubectl("get", "configmaps", "-n", "copy")
+        backups.text("delete", old["id"], "--yes")
+        assert not list(first.directory.glob("data/backups/default/objects/data/*/*"))

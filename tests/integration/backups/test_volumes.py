@@ -8,8 +8,8 @@ import subprocess
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.nodes.agent import Cluster, cluster_of_one
-from tests.support.nodes.containerd import IMAGE
+from tests.support.nodes.agent import Agent, Cluster, cluster_of_one
+from tests.support.nodes.containerd import IMAGE, private_containerd
 from tests.support.orchestrator.backups import Backups, restic_on_path
 from tests.support.tools import require
 from tests.support.waiting import wait_until
@@ -207,3 +207,34 @@ def test_damage_is_found_and_starts_no_pod(cluster: Cluster) -> None:
     pack.write_bytes(content)
     app.backups.run("restore", "--to-namespace", "half")
     assert (half.files() / "random").read_bytes() == (app.files() / "random").read_bytes()
+
+
+@pytest.mark.slow  # a second cluster, and moto
+def test_a_bucket_is_a_location(tmp_path: Path) -> None:
+    from tests.support.clouds.s3 import BUCKET, s3_server  # noqa: PLC0415 - boto3 is large
+
+    with (
+        restic_on_path(tmp_path),
+        private_containerd() as containerd,
+        containerd.network.entered(),
+        s3_server() as bucket,
+        Cluster(
+            tmp_path, DECUBE_SNAPSHOT_LOCATION=f"s3://{BUCKET}/prod", **bucket.environment
+        ) as cluster,
+    ):
+        containerd.set_network(has_pods=False)
+        cluster.ensure_started()
+        cluster.agents.append(agent := Agent(cluster, containerd, "one", "127.0.0.1"))
+        agent.start()
+        try:
+            app = Application(cluster, "shop").start()
+            fill(app.files())
+            backup = app.backups.run("create")["id"]
+            app.backups.run("verify")
+            app.backups.run("restore", "--volume", "data", "--to-volume", "copy")
+            assert describe(app.files("copy")) == describe(app.files())
+            app.backups.text("delete", backup, "--yes")
+        finally:
+            agent.stop()
+        kinds = {key.split("/")[4] for key in bucket.object_keys() if "/backups/" in key}
+        assert kinds <= {"config", "keys", "index"}

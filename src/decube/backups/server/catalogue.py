@@ -108,6 +108,9 @@ class Catalogue:
             location=context.location.url,
         )
         if await context.records.create(backup):
+            with suppress(NotFound):  # An earlier cluster's secret may not be supplied for long.
+                volumes = context.repository(namespace, "volumes", server)
+                await volumes.unlock(context.secrets(), context.clock.now(), creates=False)
             return
         fields = msgspec.structs.asdict(backup)
         del fields["updated_at"]

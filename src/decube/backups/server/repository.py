@@ -14,7 +14,7 @@ from decube.backups.server.key_files import (
     new_master_key,
     open_key_file,
 )
-from decube.kit.errors import Denied, NotFound, Unavailable
+from decube.kit.errors import DecubeError, Denied, NotFound, Unavailable
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
@@ -84,14 +84,18 @@ class Repository(NamedTuple):
             if not creates:
                 raise NotFound(f"the location has no repository {self.folder}")
             master = new_master_key()
-        if self.writable is not None:
+        try:
             for password in self._passwords(secrets.current):
                 if password not in opened:
                     content = encode_key_file(master, password, now)
-                    opened[password] = hashlib.sha256(content).hexdigest()
-                    await self.write(self.key("keys", opened[password]), _once(content))
-            if creates and not await self.has(self.key("config")):
-                await self.write(self.key("config"), _once(encode_config(master)))
+                    name = hashlib.sha256(content).hexdigest()
+                    await self.write(self.key("keys", name), _once(content))
+                    opened[password] = name
+        except DecubeError:
+            if creates:  # A restore also works from a location that it cannot write.
+                raise
+        if creates and not await self.has(self.key("config")):
+            await self.write(self.key("config"), _once(encode_config(master)))
         return next(iter(opened.items()))
 
     async def _open_key_files(self, secrets: Secrets) -> tuple[dict[str, str], MasterKey | None]:
