@@ -73,11 +73,10 @@ class Catalogue:
             else:
                 servers |= dict.fromkeys(listed, server)
         for backup in backups:
-            server = servers.pop(backup.manifest, None)
-            if (backup.is_restorable or backup.phase == "Missing") and (
-                server is not None or is_complete
-            ):
-                await self._locate(backup, server)
+            holder = servers.pop(backup.manifest, None)
+            is_finished = backup.is_restorable or backup.phase == "Missing"
+            if is_finished and (holder is not None or is_complete):
+                await self._locate(backup, holder)
         for snapshot in servers.keys() - self._superseded:
             try:
                 await self._import(namespace, snapshot, servers[snapshot])
