@@ -163,13 +163,8 @@ class Router:
         self._aggregator = aggregator
         self.watch_caches = watch_caches
         self._catalogue = self._published_kinds = watch_caches.catalogue
-        self._jobs: JobResourceHandler | None = None
-        self._images: Callable[[], ImageService] | None = None
-        self._backups: Callable[[], BackupService] | None = None
-        self._find_backup_session: Callable[[str], Session | None] = lambda _: None
+        self._disable_optional_paths()
         self._listers = listers
-        self.monitoring_directory: Path | None = None
-        self._virtual_addresses: VirtualAddressHandler | None = None
         self._clock = clock
         self._definitions = watch_caches.definitions
         accounts = ServiceAccountAuthenticator(
@@ -209,6 +204,15 @@ class Router:
         self._evictions = EvictionHandler(store, registry, clock)
         self._pod_streams = PodStreamHandler(registry, addresses, links)
         self._metrics = ResourceMetricsHandler(usage, watch_caches, clock)
+
+    def _disable_optional_paths(self) -> None:
+        """Start without what the server's other parts add."""
+        self._jobs: JobResourceHandler | None = None
+        self._images: Callable[[], ImageService] | None = None
+        self._backups: Callable[[], BackupService] | None = None
+        self._find_backup_session: Callable[[str], Session | None] = lambda _: None
+        self.monitoring_directory: Path | None = None
+        self._virtual_addresses: VirtualAddressHandler | None = None
 
     def serve_jobs(self, source: JobResources) -> None:
         """Add the group `jobs.decube.io`."""
