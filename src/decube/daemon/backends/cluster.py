@@ -45,8 +45,6 @@ if TYPE_CHECKING:
 
 _log = structlog.get_logger("decube.daemon")
 _INTERVAL_S: Final = 1.0
-_FAIL_BACK_INTERVAL_S: Final = 1.0
-"""Calls to a member that has vanished hang until then, also those that move a virtual address."""
 _READ_TIMEOUT_S: Final = 2.0
 _READ: Final = RangeRequest(range=KeyRange(b"/decube/leader"))
 _SYSTEM_CLOCK: Final = SystemClock()
@@ -125,18 +123,11 @@ async def connect_to_cluster(
     group = await resources.enter_async_context(asyncio.TaskGroup())
     polling = group.create_task(health.run(), name="cluster-health")
     resources.callback(polling.cancel)
-    returning = group.create_task(_prefer_local_member(store), name="cluster-local-member")
+    returning = group.create_task(store.prefer_local_member(_READ), name="cluster-local-member")
     resources.callback(returning.cancel)
     following = group.create_task(store.follow_transfers(), name="cluster-leader-transfers")
     resources.callback(following.cancel)
     return store
-
-
-async def _prefer_local_member(store: RemoteStore) -> None:
-    """Return to this machine's member after a failover: another machine can vanish silently."""
-    while True:
-        await _SYSTEM_CLOCK.sleep(_FAIL_BACK_INTERVAL_S)
-        await store.fail_back(_READ, _READ_TIMEOUT_S)
 
 
 async def _etcd_client_options(

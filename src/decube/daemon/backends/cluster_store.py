@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.etcd_clusters.etcd_api.shared_keys import LEADER_TRANSFER
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError
 from decube.store.remote import RemoteStore
 from decube.store.types import KeyRange, WatchRequest
@@ -30,17 +31,27 @@ if TYPE_CHECKING:
 # Raft abandons a transfer after its election timeout, by default also one second.
 HOLD_S_MAX: Final = 1.0
 _RETRY_S: Final = 1.0
+_FAIL_BACK_INTERVAL_S: Final = 1.0
+"""Well below the lifetime of a virtual address, whose renewals would hang on a vanished member."""
+_PROBE_TIMEOUT_S: Final = 2.0
+_SYSTEM_CLOCK: Final = SystemClock()
 _ANNOUNCEMENTS: Final = WatchRequest(range=KeyRange(LEADER_TRANSFER))
 
 
 class ClusterStore(RemoteStore):
     """A `RemoteStore` that waits for announced transfers while `follow_transfers` runs."""
 
-    def __init__(self, options: RemoteOptions) -> None:
-        super().__init__(options)
+    def __init__(self, options: RemoteOptions, clock: Clock = _SYSTEM_CLOCK) -> None:
+        super().__init__(options, clock)
         self._may_send = asyncio.Event()
         self._may_send.set()
         self._hold_limit: asyncio.TimerHandle | None = None
+
+    async def prefer_local_member(self, probe: RangeRequest) -> None:
+        """Return to the first endpoint after each failover: other machines can vanish silently."""
+        while True:
+            await self._clock.sleep(_FAIL_BACK_INTERVAL_S)
+            await self.fail_back(probe, _PROBE_TIMEOUT_S)
 
     async def follow_transfers(self) -> None:
         """Watch the announcements until cancelled."""
