@@ -8,7 +8,7 @@ _INTRODUCTION = """# Compose keys
 
 What [`decube deploy`](../start/compose.md) does with each key of the Compose specification. An
 error stops it before any change, and a warning names the key and continues. A key that is not
-listed is an error. Extensions have no effect, except the top-level
+listed is an error. Extensions have no effect, except
 [`x-decube`](../start/compose.md#options).
 """
 

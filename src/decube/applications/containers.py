@@ -54,6 +54,8 @@ def translate_container(
     entrypoint, arguments = model.get("entrypoint"), model.get("command") or []
     if entrypoint in ([], [""]):  # removes the image's
         entrypoint, arguments = arguments, []
+        if not entrypoint:
+            findings.warn(service.path("entrypoint"), "the image's still runs: add a `command`")
     policy = model.get("pull_policy", "missing")
     if policy not in _PULL_POLICIES:
         findings.warn(service.path("pull_policy"), f"{policy} has no effect: use a new tag")

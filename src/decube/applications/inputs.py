@@ -23,6 +23,8 @@ class Inputs(NamedTuple):
     accounts: Mapping[str, Accounts] = {}
     salt: str = ""
     """For the names of Secrets. Objects that are only printed have none."""
+    stored_claims: Mapping[str, str] | None = None
+    """The claims of the namespace, each with its application or "". None without a server."""
 
     def image_of(self, service: Service) -> str:
         """Return a service's image. One that is not built yet has Compose's name for it."""

@@ -145,7 +145,7 @@ RULES: Final = (
              "has no effect: the scheduler spreads the pods"),
     _supported("networks", "name driver attachable enable_ipv4",
                "all services share the cluster's network; separate networks are a warning"),
-    _warning("networks", "internal", "has no effect: the services can connect to other hosts"),
+    _warning("networks", "internal", "keeps ports private, but does not block outgoing traffic"),
     _warning("networks", "external", "has no effect: use SERVICE.NAMESPACE for other applications"),
     _warning("networks", "driver_opts ipam enable_ipv6 labels", _ADDRESSES),
     _supported("volumes", "name external labels", "a PersistentVolumeClaim, or an existing one"),

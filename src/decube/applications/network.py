@@ -1,7 +1,7 @@
 """Translates names, ports and domains into Services and an Ingress.
 
 A service's name is a headless Service, which reaches all its ports. Only `expose` makes it a
-virtual address. Nothing but `ports` without a `host_ip`, and a domain, makes a port public.
+virtual address. Only a domain, and `ports` that Docker would open to all, make a port public.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
 HTTP_PORT_NAME: Final = "http"
 _ALL_ADDRESSES: Final = ("", "0.0.0.0", "::")  # noqa: S104 - compared, not bound
+_DEFAULT_HOST_IP: Final = "com.docker.network.bridge.host_binding_ipv4"
 _INGRESS_PORTS: Final = (80, 443)
 _USUAL_HTTP_PORTS: Final = (80, 8080, 8000, 3000, 5000)
 _PRIVATE_ENDINGS: Final = (".local", ".localhost", ".internal", ".lan", ".home.arpa", ".test")
@@ -38,8 +39,7 @@ def ports_of(service: Service) -> list[Port]:
     """Return the ports in `ports` and `expose`."""
     ports = []
     for entry in service.model.get("ports") or ():
-        is_public = entry.get("host_ip", "") in _ALL_ADDRESSES
-        public = int(str(entry.get("published") or 0).partition("-")[0]) if is_public else 0
+        public = 0 if _why_private(service, entry) else _published_port(entry)
         ports.append(Port(entry["target"], entry.get("protocol", "tcp").upper(), public))
     for entry in service.model.get("expose") or ():
         numbers, _, protocol = str(entry).partition("/")
@@ -148,7 +148,7 @@ def _public_ports(
     service: Service, domains: Sequence[Domain], findings: Findings, *, has_ingress: bool
 ) -> list[Port]:
     for index, entry in enumerate(service.model.get("ports") or ()):
-        if reason := _why_private(entry):
+        if reason := _why_private(service, entry):
             forward = f"`decube port-forward deploy/{service.name} {entry['target']}` reaches it"
             findings.warn(service.path(f"ports[{index}]"), f"stays private {reason}; {forward}")
     public = []
@@ -164,10 +164,20 @@ def _public_ports(
     return public
 
 
-def _why_private(entry: Model) -> str:
-    if entry.get("host_ip", "") not in _ALL_ADDRESSES:
-        return f"because it is only for {entry['host_ip']}"
-    return "" if int(str(entry.get("published") or 0).partition("-")[0]) else "without `published`"
+def _why_private(service: Service, entry: Model) -> str:
+    """Return why Docker would not open an entry of `ports` to other machines, or ""."""
+    outward = [network for network in service.networks if not network.get("internal")]
+    if service.networks and not outward:
+        return "because all networks of the service are internal"
+    defaults = [(network.get("driver_opts") or {}).get(_DEFAULT_HOST_IP, "") for network in outward]
+    for address in [entry["host_ip"]] if entry.get("host_ip") else defaults:
+        if address not in _ALL_ADDRESSES:
+            return f"because it is only for {address}"
+    return "" if _published_port(entry) else "without `published`"
+
+
+def _published_port(entry: Model) -> int:
+    return int(str(entry.get("published") or 0).partition("-")[0])
 
 
 def _service_ports(ports: Sequence[Port]) -> list[Object]:

@@ -61,6 +61,14 @@ class Application:
             objects += (await self.api.list(RESOURCES[kind], query, self.namespace))[0]
         return {reference_of(obj): obj for obj in objects}
 
+    async def claims_in_namespace(self) -> dict[str, str]:
+        """Return the names of all claims in its namespace, each with its application or ""."""
+        claims, _ = await self.api.list(RESOURCES[_CLAIM], {}, self.namespace)
+        return {
+            metadata["name"]: (metadata.get("labels") or {}).get(APPLICATION_LABEL, "")
+            for metadata in (claim["metadata"] for claim in claims)
+        }
+
     async def salt(self) -> str:
         """Return the salt of its newest Secret, with which names stay the same, or a new one."""
         salts = [

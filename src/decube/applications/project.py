@@ -46,6 +46,8 @@ class Service(NamedTuple):
 
     key: str
     model: Model
+    networks: tuple[Model, ...] = ()
+    """The definitions of the networks that it is attached to."""
 
     @property
     def name(self) -> str:
@@ -81,8 +83,12 @@ class Project(NamedTuple):
     @property
     def services(self) -> list[Service]:
         """The services of the active profiles, by name."""
-        return [Service(*item) for item in sorted((self.model.get("services") or {}).items())]
+        services = []
+        for key, model in sorted((self.model.get("services") or {}).items()):
+            networks = (self.definition("networks", name) for name in model.get("networks") or ())
+            services.append(Service(key, model, tuple(networks)))
+        return services
 
     def definition(self, section: str, name: str) -> Model:
-        """Return an entry of `volumes`, `secrets` or `configs`."""
+        """Return an entry of `networks`, `volumes`, `secrets` or `configs`."""
         return (self.model.get(section) or {}).get(name) or {}

@@ -29,7 +29,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Unavailable
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from decube.applications.objects import Application
     from decube.applications.revisions import Revision
@@ -105,7 +105,8 @@ class Rollout:
             if previous is not None:
                 self._observer.progress(failed.application, f"restoring revision {previous.number}")
                 timeout_s = max(self._timeout_s, _RESTORE_TIMEOUT_S_MIN)
-                await self._converge(without_jobs(previous.objects), timeout_s)
+                claims = await self._application.read(["PersistentVolumeClaim"])
+                await self._converge(objects_to_restore(previous.objects, claims), timeout_s)
                 await self._prune(previous, history)
                 outcome = f"revision {previous.number} is running; correct the cause, and try again"
         except DecubeError as error:
@@ -254,9 +255,18 @@ class _WorkloadFailed(Unavailable):
     """A workload will not become ready."""
 
 
-def without_jobs(objects: Sequence[Object]) -> list[Object]:
-    """Return what a rollback applies: an old migration must not run on newer data."""
-    return [obj for obj in objects if obj["kind"] != "Job"]
+def objects_to_restore(objects: Sequence[Object], claims: Mapping[str, Object]) -> list[Object]:
+    """Return what a rollback applies, given the stored claims by their references.
+
+    An old migration must not run on newer data, and a claim that has grown cannot shrink.
+    """
+
+    def with_stored_size(obj: Object) -> Object:
+        if (claim := claims.get(reference_of(obj))) is None:
+            return obj
+        return obj | {"spec": obj["spec"] | {"resources": claim["spec"]["resources"]}}
+
+    return [with_stored_size(obj) for obj in objects if obj["kind"] != "Job"]
 
 
 def _service_of(obj: Object) -> str:

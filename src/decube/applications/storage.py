@@ -25,11 +25,14 @@ from decube.applications.options import VolumeOptions
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from decube.applications.files import LocalPath
     from decube.applications.inputs import Inputs
     from decube.applications.project import Findings, Model, Service
     from decube.client.kubernetes.resource import Object
 
 _READABLE, _EXECUTABLE = 0o444, 0o555
+_PLACEHOLDERS: Final = frozenset({".gitignore", ".gitkeep", ".keep"})
+"""These only keep an empty directory in Git."""
 _TOO_LARGE: Final = "is larger than 1 MB or 300 files: copy it into the image, or use a volume"
 
 
@@ -64,6 +67,7 @@ class Storage:
         """Each claim with the volume's name in Docker, or the directory, that it stands for."""
         self._project, self._service, self._options = inputs.project, service, inputs.options
         self._local_paths, self._findings = inputs.local_paths, findings
+        self._stored_claims = inputs.stored_claims
         self._contents: dict[str, bytes] = {}
         self._add_all()
         self._create_secret(inputs.salt)
@@ -124,6 +128,8 @@ class Storage:
             is_default = definition.get("name") in (None, f"{self._project.model['name']}_{source}")
             claim = object_name(source) if is_default else claim
             self._create_claim(claim, source, definition.get("labels"))
+        elif self._stored_claims is not None and claim not in self._stored_claims:
+            self._findings.error(f"volumes.{source}.external", f"there is no claim {claim}")
         prefix = "" if definition.get("external") else f"{self._project.model['name']}_"
         self.origins.add((claim, definition.get("name") or prefix + source))
         added = self._mount_claim(claim, mount, subPath=details.get("subpath"))
@@ -157,7 +163,14 @@ class Storage:
             or (source.is_relative_to(context) and local.state == "too large")
         )
         may_create = (mount.get("bind") or {}).get("create_host_path", True)
-        if is_source_code:
+        claim = object_name(f"bind-{shown}")
+        is_written = self._is_written(mount["source"])
+        if is_written and self._has_data(claim, local):
+            if local.state != "missing":
+                advice = "its files here are not copied, unless all its mounts have :ro"
+                self._findings.warn(key, f"{shown} stays the volume {claim}: {advice}")
+            self._add_directory_claim(claim, shown, mount)
+        elif is_source_code:
             self._findings.warn(key, f"{shown} is not mounted: the image is built from it")
         elif local.state == "of the node":
             self._findings.warn(key, f"{shown} is that of the node, and read-only")
@@ -166,20 +179,32 @@ class Storage:
             self._findings.error(key, f"cannot mount {shown}: {local.reason}")
         elif local.state == "too large":
             self._findings.error(key, f"{shown} {_TOO_LARGE}")
-        elif local.files:
+        elif local.files and not (is_written and local.files.keys() <= _PLACEHOLDERS):
             if not mount.get("read_only"):
                 self._findings.warn(key, f"{shown} is a read-only copy; add :ro to confirm that")
             self._add_files(local.files, mount["target"])
-        elif local.state == "missing" and (mount.get("read_only") or not may_create):
+        elif local.state == "missing" and not (is_written and may_create):
             self._findings.error(key, f"{shown} does not exist")
         else:
-            claim = object_name(f"bind-{shown}")
             self._findings.warn(
                 key, f"{shown} has no files here, so it becomes the empty volume {claim}"
             )
-            self.origins.add((claim, shown))
-            self._create_claim(claim, claim)
-            self._mount_claim(claim, mount)
+            self._add_directory_claim(claim, shown, mount)
+
+    def _is_written(self, source: str) -> bool:
+        """Return whether any service may write to a local path, which its readers then share."""
+        mounts = (m for other in self._project.services for m in other.model.get("volumes") or ())
+        return any(m.get("source") == source and not m.get("read_only") for m in mounts)
+
+    def _has_data(self, claim: str, local: LocalPath) -> bool:
+        """Return whether a directory is a volume already. Local files must not displace that."""
+        is_own = (self._stored_claims or {}).get(claim) == self._project.name
+        return is_own and local.state != "file"
+
+    def _add_directory_claim(self, claim: str, directory: str, mount: Model) -> None:
+        self.origins.add((claim, directory))
+        self._create_claim(claim, claim)
+        self._mount_claim(claim, mount)
 
     def _add_definition(self, section: str, use: Model, target: str) -> None:
         definition = self._project.definition(section, use["source"])

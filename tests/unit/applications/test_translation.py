@@ -13,6 +13,7 @@ from decube.applications.inputs import Inputs
 from decube.applications.names import reference_of
 from decube.applications.options import read_options
 from decube.applications.project import Findings, Project
+from decube.applications.rollout import objects_to_restore
 from decube.applications.translation import translate
 from decube.kit.errors import Invalid
 
@@ -20,12 +21,14 @@ Json = dict[str, Any]
 DATA = {"type": "volume", "source": "data", "target": "/data"}
 
 
-def run(services: Json, directory: Path = Path("/absent"), **top: object) -> tuple[Json, str]:
+def run(
+    services: Json, directory: Path = Path("/absent"), claims: Json | None = None, **top: object
+) -> tuple[Json, str]:
     """Return the objects by reference, and the warnings."""
     services = {name: {"image": "app", **service} for name, service in services.items()}
     project = Project({"name": "shop", "services": services, **top}, directory)
     inputs = Inputs(project, read_options(project), read_local_paths(project), {}, salt="s")
-    objects = translate(inputs, findings := Findings())
+    objects = translate(inputs._replace(stored_claims=claims), findings := Findings())
     return {reference_of(obj): obj for obj in objects}, "\n".join(findings.warnings)
 
 
@@ -176,3 +179,78 @@ def test_two_services_cannot_share_a_name() -> None:
 def test_different_volumes_never_share_a_claim(first: Json, second: Json) -> None:
     with pytest.raises(Invalid, match="would share the claim"):
         run({"a": first, "b": second}, volumes={"data": {}, "Data": {}, "named": {"name": "data"}})
+
+
+@pytest.mark.parametrize(
+    ("names", "host_ip", "is_public"),
+    [
+        (["internal"], "", False),
+        (["internal"], "::", False),
+        (["internal", "open"], "", True),
+        (["loopback"], "", False),
+        (["loopback"], "::", True),
+    ],
+)
+def test_a_network_can_keep_ports_private(
+    names: list[str], host_ip: str, *, is_public: bool
+) -> None:
+    loopback = {"driver_opts": {"com.docker.network.bridge.host_binding_ipv4": "127.0.0.1"}}
+    networks = {"internal": {"internal": True}, "open": {}, "loopback": loopback}
+    db = {"ports": [port(5432, 5432, host_ip=host_ip)], "networks": dict.fromkeys(names)}
+    objects, warnings = run({"db": db}, networks=networks)
+    assert ("service/db-published" in objects) == is_public
+    assert ("stays private" in warnings) != is_public
+
+
+def test_an_entrypoint_that_cannot_be_removed_is_a_warning() -> None:
+    assert "services.web.entrypoint" in run({"web": {"entrypoint": []}})[1]
+    assert not run({"web": {"entrypoint": [], "command": ["serve"]}})[1]
+
+
+@pytest.mark.parametrize("size_bytes", [1, 1_000_001])
+def test_local_files_do_not_displace_a_volume(tmp_path: Path, size_bytes: int) -> None:
+    """A local `docker compose up` fills the directory, and the cluster's data must stay mounted."""
+    (data := tmp_path / "data").mkdir()
+    (data / "app.sqlite").write_bytes(bytes(size_bytes))
+    build = {"build": {"context": str(tmp_path)}}
+    writer, reader = bind(data) | build, bind(data, read_only=True) | build
+    claim = "persistentvolumeclaim/bind-data"
+    objects, warnings = run({"a": writer, "b": reader}, tmp_path, {"bind-data": "shop"})
+    for name in "ab":
+        (volume,) = pod_of(objects[f"deployment/{name}"])["volumes"]
+        assert volume["persistentVolumeClaim"] == {"claimName": "bind-data"}
+    assert claim in objects
+    assert "./data stays the volume bind-data" in warnings
+    assert claim not in run({"b": reader}, tmp_path, {"bind-data": "shop"})[0]
+    assert claim not in run({"a": writer}, tmp_path, {"bind-data": "another"})[0]
+
+
+def test_a_directory_that_only_git_keeps_is_a_volume(tmp_path: Path) -> None:
+    (data := tmp_path / "data").mkdir()
+    (data / ".gitkeep").touch()
+    assert "persistentvolumeclaim/bind-data" in run({"db": bind(data)}, tmp_path)[0]
+
+
+def test_a_missing_directory_can_be_read_only_if_another_service_writes_it(tmp_path: Path) -> None:
+    reader = bind(tmp_path / "static", read_only=True)
+    objects, _ = run({"app": bind(tmp_path / "static"), "proxy": reader}, tmp_path)
+    assert "podAffinity" in pod_of(objects["deployment/proxy"])["affinity"]
+    with pytest.raises(Invalid, match="static does not exist"):
+        run({"proxy": reader}, tmp_path)
+
+
+def test_an_external_volume_must_exist_before_the_old_pod_stops() -> None:
+    services, volumes = {"db": {"volumes": [DATA]}}, {"data": {"external": True}}
+    assert "deployment/db" in run(services, claims={"data": ""}, volumes=volumes)[0]
+    with pytest.raises(Invalid, match=r"volumes\.data\.external: there is no claim data"):
+        run(services, claims={}, volumes=volumes)
+
+
+def test_a_rollback_neither_shrinks_a_claim_nor_runs_a_job() -> None:
+    services = {"db": {"volumes": [DATA]}, "seed": {"deploy": {"mode": "replicated-job"}}}
+    old, _ = run(services)
+    new, _ = run(services, volumes={"data": {"x-decube": {"size": "5Gi"}}})
+    claim = "persistentvolumeclaim/data"
+    restored = objects_to_restore(list(old.values()), {claim: new[claim]})
+    assert new[claim] != old[claim]
+    assert restored == [obj for obj in new.values() if obj["kind"] != "Job"]

@@ -160,7 +160,7 @@ def rollback(
 
     async def work(session: Session) -> None:
         from decube.applications.revisions import Revision
-        from decube.applications.rollout import Rollout, without_jobs
+        from decube.applications.rollout import Rollout, objects_to_restore
         from decube.cli.applications.display import RolloutDisplay, print_result
 
         application, history = await _find(session, name, cluster.namespace)
@@ -168,7 +168,8 @@ def rollback(
         note = f"rollback to {target.number}"
         revision = Revision(name, application.namespace, target.objects, target.flags, note)
         rollout = Rollout(application, RolloutDisplay(application), cluster.timeout_s(TIMEOUT_S))
-        running = await rollout.run(revision, without_jobs(target.objects), history)
+        claims = await application.read(["PersistentVolumeClaim"])
+        running = await rollout.run(revision, objects_to_restore(target.objects, claims), history)
         await print_result(application, running, output)
 
     cluster.run(work)

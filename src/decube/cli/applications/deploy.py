@@ -110,11 +110,13 @@ def deploy(
     inputs, warnings = _load(options, options.profile)
     namespace = cluster.namespace or inputs.project.name
     is_printed = dry_run and output != "table"
-    flags = options.flags({} if is_printed else _earlier_flags(inputs, options, cluster, namespace))
+    earlier, claims = ({}, None) if is_printed else _read_state(inputs, options, cluster, namespace)
+    flags = options.flags(earlier)
     if (profiles := flags.get("profiles", [])) != options.profiles():
         note = f"keeping --profile {' --profile '.join(profiles)}; --no-profile forgets that"
         print(escape_controls(note), file=sys.stderr)
         inputs, warnings = _load(options, profiles)
+    inputs = inputs._replace(stored_claims=claims)
     _print_warnings(warnings)
     objects = _translate(inputs, flags, is_shown=True)
     if dry_run:
@@ -138,18 +140,25 @@ def _load(options: DeployOptions, profiles: "Sequence[str]") -> "tuple[Inputs, l
     return Inputs(project, read_options(project), read_local_paths(project), {}), loaded.warnings
 
 
-def _earlier_flags(
+def _read_state(
     inputs: "Inputs", options: DeployOptions, cluster: WaitingCluster, namespace: str
-) -> dict[str, Any]:
+) -> tuple[dict[str, Any], dict[str, str]]:
+    """Return the flags of the last deployment, and the claims of the namespace."""
+    from decube.applications.objects import Application
     from decube.applications.revisions import last_deployed, read_revisions
 
+    async def read(session: Session) -> tuple[dict[str, Any], dict[str, str]]:
+        application = Application(session.api, namespace, inputs.project.name)
+        history = await read_revisions(session.api, namespace, application.name)
+        flags = (last_deployed(history) or history[-1]).flags if history else {}
+        return flags, await application.claims_in_namespace()
+
     try:
-        history = cluster.run(lambda s: read_revisions(s.api, namespace, inputs.project.name))
+        return cluster.run(read)
     except DecubeError:
         if inputs.project.services:
             _translate(inputs, options.flags({}), is_shown=False)  # Its errors need no server.
         raise
-    return (last_deployed(history) or history[-1]).flags if history else {}
 
 
 @dataclass(frozen=True)
