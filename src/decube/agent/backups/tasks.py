@@ -8,7 +8,6 @@ import stat
 from collections import defaultdict
 from contextlib import suppress
 from functools import partial
-from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -37,10 +36,9 @@ from decube.kube.metadata import name_of, namespace_of
 from decube.kube.pods import pvc_name_of_pod_volume
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Awaitable, Callable, Iterable
     from pathlib import Path
 
-    from decube.agent.streams.connection import ApiServerStreamConnection
     from decube.containers.client import ContainerRuntime
     from decube.kube.api import Pod
 
@@ -84,11 +82,11 @@ class BackupWorker:
                 self._is_clean.set()
             await asyncio.sleep(_RETRY_S)
 
-    async def serve(self, connection: ApiServerStreamConnection, address: str) -> None:
+    async def serve(
+        self, reader: asyncio.StreamReader, write: Callable[[bytes], Awaitable[None]], address: str
+    ) -> None:
         """Do the task of the server at `address`. Raises `LinkLost` when it closes the link."""
-        await connection.send_response_headers(HTTPStatus.OK, [])
-        read = partial(connection.reader.read, _READ_BYTES)
-        channel = Channel(read, connection.send_response_bytes, "the server")
+        channel = Channel(partial(reader.read, _READ_BYTES), write, "the server")
         await channel.run(self._serve(channel, address))
 
     async def _serve(self, channel: Channel, address: str) -> None:

@@ -152,7 +152,9 @@ class PodStreamingServer:
                         await _serve_node_proxy_request(request, self._kubelet, connection)
                     elif request.kind == "backup":
                         server = Address(config.destination.host, config.destination.port or 0)
-                        await self._backups.worker.serve(connection, str(server))
+                        worker, write = self._backups.worker, connection.send_response_bytes
+                        await connection.send_response_headers(HTTPStatus.OK, [])
+                        await worker.serve(connection.reader, write, str(server))
                     elif request.kind == "tunnel":
                         await tunnel_tcp_to_pod(request, self._node, connection)
                     else:

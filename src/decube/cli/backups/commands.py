@@ -10,7 +10,7 @@ from cyclopts import App, Parameter
 from decube.cli.options import ObjectOutput, Output
 from decube.cli.orchestrator.options import AllNamespaces, Cluster, Session
 from decube.cli.terminal.confirmation import Yes, confirm
-from decube.cli.terminal.output import print_line, print_object
+from decube.cli.terminal.output import print_line, print_list, print_object
 from decube.kit.errors import Invalid, NotFound
 
 if TYPE_CHECKING:
@@ -188,7 +188,13 @@ def verify(
 
 
 @app.command
-def delete(*ids: Id, wait: Wait = True, yes: Yes = False, cluster: Cluster = Cluster()) -> None:
+def delete(
+    *ids: Id,
+    wait: Wait = True,
+    yes: Yes = False,
+    cluster: Cluster = Cluster(),
+    output: Output = "table",
+) -> None:
     """Delete backups, and free their space. It also cancels a running backup or restore.
 
     For example:
@@ -212,9 +218,13 @@ def delete(*ids: Id, wait: Wait = True, yes: Yes = False, cluster: Cluster = Clu
                     errors = (await api.wait(session, deleted)).errors
                     message = f"cannot delete {deleted.id}: {'; '.join(errors)}"
                     raise Unavailable(message, hint="the server tries again every five minutes")
-            print_line(f"{deleted.id} {'deleted' if wait else 'is being deleted'}")
+            if output in ("table", "name"):
+                state = "deleted" if wait else "is being deleted"
+                print_line(deleted.id if output == "name" else f"{deleted.id} {state}")
 
     cluster.run(work)
+    if output in ("json", "yaml"):
+        print_list("backups", [{"id": name} for name in names], output)
 
 
 @app.command
