@@ -95,6 +95,42 @@ class RestoreTask(_Message, frozen=True):
     overwrite: bool
 
 
+class SendTask(_Message, frozen=True):
+    """Reads the volumes of a move; `agent/backups/moves.py` has the order of the messages."""
+
+    namespace: str
+    volumes: list[VolumeSource]
+
+
+class Usage(_Message, frozen=True):
+    """What the volumes of a move occupy."""
+
+    size_bytes: int
+    files: int
+
+
+class ReceiveTask(_Message, frozen=True):
+    """Writes the volumes of a move into new local volumes with these names."""
+
+    namespace: str
+    volumes: list[str]
+    usage: Usage
+
+
+class Pass(_Message, frozen=True):
+    """Starts a copy of what has changed. The last one runs without pods."""
+
+    is_last: bool
+
+
+class Chunk(_Message, frozen=True):
+    """Encoded changes of the volume with this index. `read_bytes` counts all passes."""
+
+    volume: int
+    changes: bytes
+    read_bytes: int
+
+
 class Reached(_Message, frozen=True):
     """The agent has finished a step."""
 
@@ -118,7 +154,8 @@ class Report(_Message, frozen=True):
     errors: list[str] = []
 
 
-Message = BackupTask | RestoreTask | Reached | Proceed | Progress | Report
+_OfMoves = SendTask | ReceiveTask | Usage | Pass | Chunk
+Message = BackupTask | RestoreTask | Reached | Proceed | Progress | Report | _OfMoves
 _DECODER: Final = msgspec.json.Decoder(Message)
 
 

@@ -142,7 +142,56 @@ class Verification(Operation, frozen=True, kw_only=True, tag=True):
     request: VerifyRequest
 
 
-AnyOperation = Backup | Restore | Verification
+class MoveRequest(Request, frozen=True, kw_only=True):
+    """The claim to move, with those that share its pods. Without a `node`, any suitable one."""
+
+    volume: ObjectName
+    node: ObjectName = ""
+    from_backup: bool = False
+    backup: Annotated[str, msgspec.Meta(pattern=rf"\A(?:{OPERATION_ID})?\Z")] = ""
+    keeps_source: bool = False
+    ignores_budgets: bool = False
+    is_dry_run: bool = False
+
+
+class MovedVolume(msgspec.Struct, frozen=True):
+    """A claim, its PersistentVolume before the move, and for a recovery what the backup has."""
+
+    name: str
+    uid: str
+    source: str
+    saved: Volume | None = None
+
+    @property
+    def starts_empty(self) -> bool:
+        """Whether it is recovered from a backup that has no files of it."""
+        return self.saved is not None and self.saved.state != "Saved"
+
+
+class Move(Operation, frozen=True, kw_only=True, tag=True):
+    """A move of volumes from the node `source` to `target`. A recovery reads `backup` instead.
+
+    `stop_s` is the time from the stop of `pods` until their replacements were ready.
+    """
+
+    request: MoveRequest
+    source: str
+    target: str
+    volumes: tuple[MovedVolume, ...]
+    pods: tuple[str, ...] = ()
+    backup: str = ""
+    backup_at: datetime | None = None
+    step: str = ""
+    stop_s: float | None = None
+    is_source_deleted: bool = False
+
+    @property
+    def claims(self) -> set[str]:
+        """The names of its claims."""
+        return {volume.name for volume in self.volumes}
+
+
+AnyOperation = Backup | Restore | Verification | Move
 
 
 class Retention(Request, frozen=True, kw_only=True):

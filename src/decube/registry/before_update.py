@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 
 from decube.kube.errors import invalid
 from decube.kube.field_errors import FieldError, FieldErrorList
-from decube.kube.metadata import name_of
+from decube.kube.local_volumes import MOVER, MOVING
+from decube.kube.metadata import annotations_of, name_of
 from decube.kube.node_users import node_name_of_user
 from decube.kube.schema.json_values import deep_copy, json_equal
 from decube.kube.schema.semantic import object_in_notation_of
@@ -100,10 +101,17 @@ def _validate_update(attributes: AdmissionAttributes, new: Object, old: Object) 
     elif subresource:
         strategy.validate_subresource_update(new, old, subresource, errors)
     else:
-        strategy.validate_update(new, old, errors)
+        is_switch = user is not None and user.name == MOVER and MOVING in annotations_of(old)
+        strategy.validate_update(new, _with_volume_of(new, old) if is_switch else old, errors)
         if errors and user is None:
             allow_release_of_pod_cidrs(new, old, errors)
     return strategy.validate_metadata_and_merge_errors(attributes.kind, new, errors)
+
+
+def _with_volume_of(new: Object, old: Object) -> Object:
+    """Return the old claim as if it had the new volume, so that a move may switch it."""
+    name = new.get("spec", {}).get("volumeName")
+    return {**old, "spec": {**old["spec"], "volumeName": name}} if name else old
 
 
 def _drop_preexisting_errors(

@@ -33,6 +33,9 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
     "application-backups.md": {
         "": "it needs the reader's applications; see tests/integration/backups"
     },
+    "moving-volumes.md": {
+        "": "it needs several nodes; see tests/integration/backups/test_moves.py"
+    },
     "backup.md": {
         "age-keygen": "tests do not have the package age; DeCube does not need it",
         "decube snapshots create  ": "its `...` stands for the flags of the reader's own etcd",

@@ -59,7 +59,7 @@ _DECUBE_EDIT: Final = (
     _rule(("create",), DECUBE, "jobsources/sync", "snapshots"),
     _rule(("get",), DECUBE, "snapshots/verify"),
     _rule(("create", "delete", "get"), DECUBE, "images"),
-    _rule(("create",), DECUBE, "backups", "backups/restore", "backups/verify"),
+    _rule(("create",), DECUBE, "backups", "backups/move", "backups/restore", "backups/verify"),
 )
 _DECUBE_ADMIN: Final = (
     _rule(WRITE, DECUBE, "clusters", "executors", "jobs", "replication", "snapshots"),

@@ -31,7 +31,7 @@ _CACHE_ENTRIES_MAX: Final = 4096
 _HINT_BINDINGS_MAX: Final = 10
 _NAMESPACED: Final = (
     *("pods", "jobs", "jobs/secrets", "schedules", "triggers", "images"),
-    *("backups", "backups/restore", "backups/schedule", "backups/verify"),
+    *("backups", "backups/move", "backups/restore", "backups/schedule", "backups/verify"),
     *("jobsources", "jobsources/sync", "sharedsecrets", "vaultsecrets"),
     *(kind.resource for kind in RBAC_KINDS if kind.is_namespaced),
 )

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
     from pathlib import Path
 
+    from decube.agent.backups.moves import FindWriters
     from decube.agent.backups.tasks import BackupWorker
     from decube.containers.client import ContainerRuntime
     from decube.kube.api import Pod
@@ -23,9 +24,13 @@ class NodeBackups:
     """The `BackupWorker` of a node. It starts at once if an earlier agent has had one."""
 
     def __init__(
-        self, data: Path, runtime: ContainerRuntime, list_pods: Callable[[], Iterable[Pod]]
+        self,
+        data: Path,
+        runtime: ContainerRuntime,
+        list_pods: Callable[[], Iterable[Pod]],
+        find_writers: FindWriters,
     ) -> None:
-        self._arguments = data, runtime, list_pods
+        self._arguments = data, runtime, list_pods, find_writers
         self._is_used = asyncio.Event()
         if (data / "backups").exists():
             self._is_used.set()

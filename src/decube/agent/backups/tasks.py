@@ -15,6 +15,7 @@ import structlog
 
 from decube.agent.backups.confinement import confine
 from decube.agent.backups.hooks import HookRunner
+from decube.agent.backups.moves import receive_volumes, send_volumes
 from decube.agent.backups.staging import Staging
 from decube.backups import annotations as names
 from decube.backups.protocol import (
@@ -22,8 +23,10 @@ from decube.backups.protocol import (
     Channel,
     Progress,
     Reached,
+    ReceiveTask,
     Report,
     RestoreTask,
+    SendTask,
     VolumeSource,
     VolumeTarget,
 )
@@ -39,6 +42,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
     from pathlib import Path
 
+    from decube.agent.backups.moves import FindWriters
     from decube.containers.client import ContainerRuntime
     from decube.kube.api import Pod
 
@@ -53,11 +57,16 @@ class BackupWorker:
     """The backups and restores of a node."""
 
     def __init__(
-        self, data: Path, runtime: ContainerRuntime, list_pods: Callable[[], Iterable[Pod]]
+        self,
+        data: Path,
+        runtime: ContainerRuntime,
+        list_pods: Callable[[], Iterable[Pod]],
+        find_writers: FindWriters,
     ) -> None:
         """Complete an interrupted restore, so it must precede all pods. Raises `OSError`."""
         self._directory, self._storage = data.absolute() / "backups", data.absolute() / "storage"
         self._runtime, self._list_pods = runtime, list_pods
+        self._find_writers = find_writers
         self._staging = Staging(self._storage)
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._slots = asyncio.Semaphore(_VOLUMES_AT_ONCE)
@@ -91,21 +100,34 @@ class BackupWorker:
 
     async def _serve(self, channel: Channel, address: str) -> None:
         task = await channel.receive()
-        if not isinstance(task, BackupTask | RestoreTask):
+        if not isinstance(task, BackupTask | RestoreTask | SendTask | ReceiveTask):
             return
-        restic = Restic(address, task.repository, self._directory)
         try:
             async with self._locks[task.namespace]:
-                if isinstance(task, BackupTask):
-                    report = await self._back_up(task, restic, channel)
-                else:
-                    report = await self._restore(task, restic, channel)
+                report = await self._do(task, channel, address)
         except DecubeError as error:
             report = Report(errors=[error.message])
         except OSError as error:
             report = Report(errors=[error.strerror or system_reason(error)])
         await channel.send(report)
-        await channel.receive()  # The server closes first, when it has read the report.
+        while True:  # The server closes first, when it has read the report.
+            await channel.receive()
+
+    async def _do(
+        self,
+        task: BackupTask | RestoreTask | SendTask | ReceiveTask,
+        channel: Channel,
+        address: str,
+    ) -> Report:
+        if isinstance(task, SendTask):
+            return await send_volumes(task, channel, self._storage, self._find_writers)
+        if isinstance(task, ReceiveTask):
+            await self._is_clean.wait()
+            return await receive_volumes(task, channel, self._storage, self._staging)
+        restic = Restic(address, task.repository, self._directory)
+        if isinstance(task, BackupTask):
+            return await self._back_up(task, restic, channel)
+        return await self._restore(task, restic, channel)
 
     def _hooks(self, namespace: str) -> HookRunner:
         return HookRunner(self._runtime, self._directory / "hooks" / f"{namespace}.json")

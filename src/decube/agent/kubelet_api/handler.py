@@ -16,6 +16,7 @@ from decube.agent.runtime.state import IMAGE_ANNOTATION
 from decube.kit.errors import NotFound
 from decube.kit.http.server import Response, json_response
 from decube.kit.prometheus_text import MEDIA_TYPE, MetricsPage
+from decube.kube.local_volumes import SIZES_PATH
 from decube.kube.metadata import key_of, uid_of
 
 if TYPE_CHECKING:
@@ -35,6 +36,8 @@ class KubeletApiHandler:
         self._node, self._pods, self._options = sources
         self._usage = UsageCollector(self._node, self._list_pods)
         self._volumes = VolumeStatsCache(self._node)
+        self._sizes = VolumeStatsCache(self._node)
+        """Its own cache: the other one has the file systems of the same paths."""
         self._summaries = SummaryProvider(
             self._node, self._usage, self._volumes, self._options.data
         )
@@ -50,6 +53,7 @@ class KubeletApiHandler:
             "/metrics/slis": self._serve_sli_metrics,
             "/pods": self._serve_pods,
             "/runningpods": self._serve_running_pods,
+            SIZES_PATH: self._serve_local_volume_sizes,
             "/stats/summary": self._serve_stats_summary,
         }
 
@@ -95,6 +99,12 @@ class KubeletApiHandler:
     async def _serve_stats_summary(self, request: Request) -> Response:
         is_brief = request.query.get("only_cpu_and_memory") == "true"
         return json_response(await self._summaries.get(only_cpu_and_memory=is_brief))
+
+    async def _serve_local_volume_sizes(self, _: Request) -> Response:
+        """Leave out a volume whose measurement takes long; a later request has it."""
+        paths = {path.name: path for path in (self._options.data / "storage").glob("[a-z0-9]*")}
+        stats = await self._sizes.measure_directories(paths)
+        return json_response({name: measured.used_bytes for name, measured in stats.items()})
 
     async def _serve_pods(self, _: Request) -> Response:
         return _pod_list_response(self._list_pods())

@@ -38,7 +38,7 @@ from decube.kube.pods import (
 from decube.kube.resource_lists import is_native_resource
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Collection, Mapping
 
     from decube.agent.pods.context import PodWorkerDependencies
     from decube.agent.pods.termination import PodKillRequest
@@ -196,6 +196,17 @@ class PodManager:
             is_spec_unknown = not other["spec"]["containers"]
             if is_spec_unknown or claims & _pvc_names_of_pod(other):
                 raise Unavailable(f"waiting for the deleted pod {name_of(other)} to stop")
+
+    async def find_pods_that_may_write(self, namespace: str, claims: Collection[str]) -> list[str]:
+        """Describe the pods with one of these PVCs that run or can start, also deleted ones."""
+        await self._has_found_orphans.wait()
+        return [
+            f"the pod {name_of(pod)}"
+            for worker in self._workers.values()
+            if namespace_of(pod := worker.pod) == namespace
+            and (worker.is_active or worker.is_gone_from_api_but_still_running)
+            and (not pod["spec"]["containers"] or not _pvc_names_of_pod(pod).isdisjoint(claims))
+        ]
 
     def _wake_pod_worker(self, uid: str) -> None:
         if uid in self._workers:

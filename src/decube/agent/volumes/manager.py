@@ -36,10 +36,10 @@ from decube.agent.volumes.sources import (
     volumes_in_use,
     volumes_not_set_up_with_sandbox,
 )
-from decube.kit.errors import DecubeError, Internal, system_reason
+from decube.kit.errors import DecubeError, Internal, Unavailable, system_reason
 from decube.kube.kinds import NODES
-from decube.kube.local_volumes import is_local_path_volume
-from decube.kube.metadata import name_of, namespace_of, uid_of
+from decube.kube.local_volumes import MOVING, is_local_path_volume
+from decube.kube.metadata import annotations_of, name_of, namespace_of, uid_of
 from decube.kube.pods import all_containers, pvc_name_of_pod_volume
 
 if TYPE_CHECKING:
@@ -206,6 +206,8 @@ class VolumeManager:
         elif claim := pvc_name_of_pod_volume(pod, volume):
             bound = await self._references.get_bound_claim_and_volume(namespace_of(pod), claim)
             verify_claim_owner(pod, volume, bound.claim)
+            if MOVING in annotations_of(bound.claim):
+                raise Unavailable(f"the claim {claim} is being moved to another node")
             verify_volume_mode(pod, volume, bound.volume)
             # A volume of the built-in provisioner has a directory only on its own node.
             if "nodeAffinity" in bound.volume["spec"] and not is_local_path_volume(bound.volume):

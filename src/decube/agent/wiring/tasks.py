@@ -54,7 +54,7 @@ def background_tasks(
     options, servers, services = agent.options, agent.servers, agent.services
     node = agent.node
     pods = agent.pods.list_admitted_pods
-    backups = NodeBackups(options.data, node.runtime, pods)
+    backups = NodeBackups(options.data, node.runtime, pods, agent.pods.find_pods_that_may_write)
     cni = CniMonitor(options, node.config.networks, agent.problems, pods)
     return {
         "reservation": partial(agent.reservation.run, node.runtime, pods, agent.clock),

@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.kube.conditions import find_condition
-from decube.kube.kinds import NODES, PERSISTENT_VOLUME_CLAIMS, STORAGE_CLASSES
+from decube.kube.kinds import NODES, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, STORAGE_CLASSES
+from decube.kube.local_volumes import is_local_path_volume, node_name_of_local_volume
 from decube.kube.metadata import annotations_of
 from decube.kube.volumes import SELECTED_NODE, storage_class_of
 
@@ -14,6 +15,7 @@ if TYPE_CHECKING:
     from decube.apiserver.diagnosis.view import UserScopedLister
     from decube.kube.api import Node, PersistentVolumeClaim
 
+_RECOVERS: Final = "brings back the last backup on another node"
 _NODE_FAILURES: Final = ("Pressure", "Degraded", "Unavailable", "OrphanedVolumes")
 """The endings of the condition types that are True while something is wrong."""
 
@@ -27,6 +29,8 @@ def diagnose_node(view: UserScopedLister, node: Node) -> Finding | None:
     since, detail = ready.get("lastTransitionTime") or "", ready.get("message", "")
     if ready.get("status") == "Unknown":
         step = f"check that the machine and its agent run, and {step}"
+        if view.has_local_volumes_in_use(subject.name):
+            step += f"; if it is lost, `decube volumes recover --from {subject.name}` {_RECOVERS}"
         return Finding(subject, "NodeLost", "has stopped reporting", step, since=since)
     if ready.get("status") != "True" and not view.is_recently_created(node):
         message = f"is not ready: {detail or 'it has never reported'}"
@@ -48,10 +52,30 @@ def diagnose_pvc(view: UserScopedLister, claim: PersistentVolumeClaim) -> Findin
     subject = DiagnosedObjectRef.from_object(PERSISTENT_VOLUME_CLAIMS, claim)
     phase = claim["status"].get("phase")
     if phase == "Bound":
-        return None
+        node = _node_of_local_volume(view, claim)
+        if not node or view.get(NODES, "", node) is not None:
+            return None
+        step = f"`decube volumes recover {subject.name} -n {subject.namespace}` {_RECOVERS}"
+        return Finding(subject, "VolumeNodeGone", f"is on the node {node}, which is gone", step)
     if phase == "Lost":
         return Finding(subject, "ClaimLost", "has lost its volume", "restore the PersistentVolume")
     return _diagnose_pending_pvc(view, subject, claim)
+
+
+def diagnose_node_of_pvc(view: UserScopedLister, claim: PersistentVolumeClaim) -> Finding | None:
+    """Return a finding if the node with a PVC's local volume is lost."""
+    name = _node_of_local_volume(view, claim)
+    node = view.get(NODES, "", name) if name else None
+    finding = diagnose_node(view, node) if node else None
+    return finding if finding and finding.reason == "NodeLost" else None
+
+
+def _node_of_local_volume(view: UserScopedLister, claim: PersistentVolumeClaim) -> str:
+    """Return "" for other volumes, and for a user who may not read volumes and nodes."""
+    if not (view.may_read(PERSISTENT_VOLUMES, "", "") and view.may_read(NODES, "", "")):
+        return ""
+    volume = view.get(PERSISTENT_VOLUMES, "", claim["spec"].get("volumeName", ""))
+    return node_name_of_local_volume(volume) if volume and is_local_path_volume(volume) else ""
 
 
 def _diagnose_pending_pvc(

@@ -46,7 +46,13 @@ if TYPE_CHECKING:
 
 _TIME_SLICE_S: Final = 0.005
 """By time, since one object can take a thousand times as long as another."""
-_REFERENCED_KINDS: Final = (kinds.EVENTS, kinds.SECRETS, kinds.CONFIG_MAPS, kinds.STORAGE_CLASSES)
+_REFERENCED_KINDS: Final = (
+    kinds.EVENTS,
+    kinds.SECRETS,
+    kinds.CONFIG_MAPS,
+    kinds.STORAGE_CLASSES,
+    kinds.PERSISTENT_VOLUMES,
+)
 _KINDS_WITH_SELECTORS: Final = (
     kinds.SERVICES,
     INGRESSES,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from decube.apiserver.diagnosis.cluster import diagnose_node, diagnose_pvc
+from decube.apiserver.diagnosis.cluster import diagnose_node, diagnose_node_of_pvc, diagnose_pvc
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.kube import kinds, pods
 from decube.kube.conditions import find_condition
@@ -25,7 +25,8 @@ _EXIT_CODES_OF_STOPS: Final = (0, 137, 143)
 """A container that the agent stops exits in order, by SIGKILL or by SIGTERM."""
 _SCHEDULING_STEPS: Final = {
     "PersistentVolume's node": "its volume is on a node that is gone or cannot take it; compare "
-    "`decube describe pv` with `decube get nodes`",
+    "`decube describe pv` with `decube get nodes`, and see `decube volumes move` and `recover`",
+    "is being moved": "wait for the move, which `decube backups list --restores` shows",
     "Insufficient": "lower its requests, or add a node; `decube top nodes` shows their load",
     "free ports": "remove its hostPort, or run at most one such pod on each node",
     "node affinity": "compare its nodeSelector and affinity with `decube get nodes --show-labels`",
@@ -83,6 +84,16 @@ def diagnose_first_failing_pod(view: UserScopedLister, candidates: Iterable[Pod]
     return next(filter(None, findings), None)
 
 
+def diagnose_pods_on_lost_nodes(view: UserScopedLister, owned: Iterable[Pod]) -> Finding | None:
+    """Return a finding if a pod cannot terminate, which keeps a StatefulSet from replacing it."""
+    for pod in filter(is_terminating, owned):
+        node = pod["spec"].get("nodeName", "")
+        if node and (cause := _diagnose_node_if_not_ready(view, node)):
+            subject = DiagnosedObjectRef.from_object(kinds.PODS, pod)
+            return Finding(subject, "NodeNotReady", f"is on the node {node}", cause=cause)
+    return None
+
+
 def _diagnose_node_if_not_ready(view: UserScopedLister, name: str) -> Finding | None:
     node = view.get(kinds.NODES, "", name) if view.may_read(kinds.NODES, "", name) else None
     is_down = node is not None and ready_condition_status(node) != "True"
@@ -126,7 +137,7 @@ def _diagnose_pod_pvcs(view: UserScopedLister, pod: Pod) -> Iterator[Finding]:
                 yield view.diagnose_missing_object(
                     DiagnosedObjectRef(kinds.PERSISTENT_VOLUME_CLAIMS, namespace_of(pod), name)
                 )
-            elif finding := diagnose_pvc(view, claim):
+            elif finding := diagnose_pvc(view, claim) or diagnose_node_of_pvc(view, claim):
                 yield finding
 
 

@@ -14,7 +14,8 @@ import msgspec
 
 from decube.apiserver.diagnosis.findings import Finding, ReadForbidden, missing_object_finding
 from decube.apiserver.diagnosis.indexes import DiagnosisIndexes
-from decube.kube.kinds import EVENTS, PODS
+from decube.kube.kinds import EVENTS, PERSISTENT_VOLUMES, PODS
+from decube.kube.local_volumes import NODE_LABEL
 from decube.kube.metadata import AnyObjectT, metadata_of, namespace_of, uid_of
 from decube.kube.pods import TERMINAL_PHASES, has_no_containers, is_active
 from decube.model.reserved_addresses import ReservedAddressSet
@@ -112,6 +113,14 @@ class UserScopedLister:
     def diagnose_missing_object(self, subject: DiagnosedObjectRef, hint: str = "") -> Finding:
         """Return a finding on why an object is not in the cache: it is corrupt or nonexistent."""
         return self.diagnose_unreadable_object(subject) or missing_object_finding(subject, hint)
+
+    def has_local_volumes_in_use(self, node: str) -> bool:
+        """Return whether a node has a bound local volume; False if the user may not know."""
+        if not self.may_read(PERSISTENT_VOLUMES, "", ""):
+            return False
+        entries = self._cache_of(PERSISTENT_VOLUMES).entries()
+        label = f'"{NODE_LABEL}":"{node}"'.encode()
+        return any(label in e.row.value and b'"phase":"Bound"' in e.row.value for e in entries)
 
     def list_owned_objects(
         self, kind: ResourceKind[AnyObjectT], owner: AnyObject

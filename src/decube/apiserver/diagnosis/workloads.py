@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding, missing_object_finding
-from decube.apiserver.diagnosis.pods import diagnose_first_failing_pod
+from decube.apiserver.diagnosis.pods import diagnose_first_failing_pod, diagnose_pods_on_lost_nodes
 from decube.apiserver.diagnosis.view import STARTUP_S
 from decube.kube import kinds
 from decube.kube.conditions import find_condition
@@ -90,6 +90,14 @@ def diagnose_stateful_set(view: UserScopedLister, stateful_set: api.StatefulSet)
     subject = DiagnosedObjectRef.from_object(kinds.STATEFUL_SETS, stateful_set)
     ready = stateful_set["status"].get("readyReplicas", 0)
     desired = stateful_set["spec"].get("replicas", 1)
+    if ready < desired:
+        stuck = _unavailable_replicas_finding(subject, ready, desired).with_cause(
+            lambda: diagnose_pods_on_lost_nodes(
+                view, view.list_owned_objects(kinds.PODS, stateful_set)
+            )
+        )
+        if stuck.cause:
+            return stuck
     return _diagnose_unready_replicas(view, subject, stateful_set, ready, desired) or (
         _diagnose_failed_create_event(view, subject, stateful_set)
         if stateful_set["status"].get("replicas", 0) < desired

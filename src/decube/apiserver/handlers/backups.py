@@ -6,6 +6,7 @@ GET    NAMESPACE/ID[?wait]      get backups
 DELETE NAMESPACE/ID             delete backups
 POST   NAMESPACE/restore        create backups/restore, in both namespaces
 POST   NAMESPACE/verify         create backups/verify
+POST   NAMESPACE/move           create backups/move, and what `_authorize_move` says
 GET    NAMESPACE/schedule       list backups/schedule; also PUT (update) and DELETE (delete)
 
 For lists and schedules, the namespace `_` is the whole cluster.
@@ -21,11 +22,13 @@ import msgspec
 from decube.access.permissions import GROUP
 from decube.apiserver.http.request_info import ResourceRequest
 from decube.apiserver.http.responses import Response, json_response, path_not_found_error
+from decube.backups.server.move_requests import request_move
 from decube.backups.server.service import Scope
 from decube.backups.types import (
     BACKUPS_PATH,
     LABEL,
     OPERATION_ID,
+    MoveRequest,
     RestoreRequest,
     ScheduleList,
     ScheduleRequest,
@@ -33,7 +36,7 @@ from decube.backups.types import (
 )
 from decube.kit.errors import Conflict, NotFound
 from decube.kube.errors import StatusError, bad_request, not_found
-from decube.kube.kinds import NAMESPACES, ResourceKind
+from decube.kube.kinds import NAMESPACES, PERSISTENT_VOLUME_CLAIMS, PODS, ResourceKind
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -49,7 +52,7 @@ _BACKUPS: Final[ResourceKind] = ResourceKind(
     group=GROUP, version="v1", resource="backups", kind="Backup", is_namespaced=True, verbs=()
 )
 _PATH: Final = re.compile(
-    rf"(?P<namespace>{LABEL}|_)(?:/(?P<id>{OPERATION_ID})|/(?P<action>restore|verify|schedule))?"
+    rf"(?P<namespace>{LABEL}|_)(?:/(?P<id>{OPERATION_ID})|/(?P<action>restore|verify|move|schedule))?"
 )
 _VERBS: Final = {
     ("GET", ""): "list",
@@ -58,6 +61,7 @@ _VERBS: Final = {
     ("DELETE", "id"): "delete",
     ("POST", "restore"): "create",
     ("POST", "verify"): "create",
+    ("POST", "move"): "create",
     ("GET", "schedule"): "list",
     ("PUT", "schedule"): "update",
     ("DELETE", "schedule"): "delete",
@@ -110,6 +114,13 @@ class BackupHandler:
             return False
         return True
 
+    def _authorize_move(self, user: User, target: ResourceRequest, move: MoveRequest) -> None:
+        """Require what the server does for the user: it changes claims, and deletes pods."""
+        for kind, verb in ((PERSISTENT_VOLUME_CLAIMS, "update"), (PODS, "delete")):
+            self._access.authorize(user, ResourceRequest(kind, verb, target.namespace, ""))
+        if move.from_backup:
+            self._access.authorize(user, target._replace(subresource="restore"))
+
     async def _dispatch(  # noqa: PLR0911 - one for each route
         self, scope: Scope, target: ResourceRequest, request: ApiRequest
     ) -> object:
@@ -121,6 +132,10 @@ class BackupHandler:
                 destination = restore.to_namespace or scope.namespace
                 self._access.authorize(scope.user, target._replace(namespace=destination))
                 return await service.restore(scope, restore)
+            case "move", _:
+                move = _decode(content, MoveRequest)
+                self._authorize_move(scope.user, target, move)
+                return await request_move(service, scope, move)
             case "verify", _:
                 return await service.verify(scope, _decode(content, VerifyRequest))
             case "schedule", "list":

@@ -17,10 +17,12 @@ import structlog
 from decube.backups.restic import remove_temporary_files
 from decube.backups.server.backup import take_backup
 from decube.backups.server.maintenance import delete_backups, remove_own_locks, verify
+from decube.backups.server.move import run_move
+from decube.backups.server.move_cleanup import clean_up_ended_moves
 from decube.backups.server.records import OPERATIONS, SCHEDULES, decode_operation
 from decube.backups.server.restore import run_restore
 from decube.backups.server.schedules import expire, start_scheduled_backups
-from decube.backups.types import AnyOperation, Backup, Restore
+from decube.backups.types import AnyOperation, Backup, Move, Restore
 from decube.kit.errors import DecubeError, NotFound, Unavailable
 from decube.kit.tasks import cancel_and_wait, wait_at_most
 from decube.model.reserved_keys import BACKUPS_PREFIX
@@ -61,6 +63,7 @@ class BackupLeader:
         self._retry_at_s: dict[str, float] = {}
         self._secrets: Secrets | None = None
         self._changed = asyncio.Event()
+        self._move_ended = asyncio.Event()
 
     async def run(self) -> None:
         """Work until cancelled. Raises the `DecubeError` of the store."""
@@ -72,6 +75,7 @@ class BackupLeader:
             self._schedules = await self._records.schedules()
             group.create_task(self._follow(watch), name="backups-watch")
             group.create_task(self._tick(), name="backups-schedules")
+            group.create_task(self._clean_up_moves(), name="backups-moves")
             while True:
                 self._changed.clear()
                 self._reconcile(group)
@@ -81,11 +85,13 @@ class BackupLeader:
         key = operation.namespace, operation.id
         if not operation.is_active and operation.phase != "Deleting":
             self._open.pop(key, None)
+            if isinstance(operation, Move):
+                self._move_ended.set()
             return
         if key not in self._open:
             self._retry_at_s.pop(operation.namespace, None)
             age = self._context.clock.now() - operation.updated_at
-            if isinstance(operation, Restore) and age > _RESTORE_SILENCE_MAX:
+            if isinstance(operation, Restore | Move) and age > _RESTORE_SILENCE_MAX:
                 self._stale.add(key)
         self._open[key] = operation
 
@@ -118,6 +124,16 @@ class BackupLeader:
                 _log.warning("cannot start the scheduled backups", error=error.message)
             await self._context.clock.sleep(_TICK_S)
 
+    async def _clean_up_moves(self) -> None:
+        while await self._move_ended.wait():
+            self._move_ended.clear()
+            try:
+                await clean_up_ended_moves(self._context)
+            except DecubeError as error:
+                _log.warning("cannot clean up after a move", error=error.message)
+                self._move_ended.set()
+            await self._context.clock.sleep(_TICK_S)
+
     async def _add_keys(self) -> None:
         """After a rotation, let the new cluster secret open the repositories too."""
         context = self._context
@@ -141,7 +157,7 @@ class BackupLeader:
         now_s = self._context.clock.monotonic_s()
         # Restores go first: somebody waits for them.
         order = sorted(
-            self._open.values(), key=lambda o: (not isinstance(o, Restore), o.created_at)
+            self._open.values(), key=lambda o: (not isinstance(o, Restore | Move), o.created_at)
         )
         for operation in order:
             namespace = operation.namespace
@@ -149,7 +165,8 @@ class BackupLeader:
                 {namespace, operation.target} if isinstance(operation, Restore) else {namespace}
             )
             is_busy = any(needed & namespaces for namespaces, _ in self._tasks.values())
-            if is_busy or (len(self._tasks) >= _RUNNING_MAX and not isinstance(operation, Restore)):
+            is_urgent = isinstance(operation, Restore | Move)
+            if is_busy or (len(self._tasks) >= _RUNNING_MAX and not is_urgent):
                 continue
             if operation.is_active:
                 self._start(group, (namespace, operation.id), needed, self._operate(operation))
@@ -201,6 +218,8 @@ class BackupLeader:
                 return await take_backup(self._context, operation, progress)
             if isinstance(operation, Restore):
                 return await run_restore(self._context, operation, progress)
+            if isinstance(operation, Move):
+                return await run_move(self._context, operation, progress)
             return await verify(self._context, operation)
         finally:
             await cancel_and_wait(reporter)

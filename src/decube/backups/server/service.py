@@ -14,6 +14,7 @@ from decube.backups.server.schedules import new_operation_id
 from decube.backups.types import (
     AnyOperation,
     Backup,
+    Move,
     Operation,
     OperationList,
     Restore,
@@ -88,7 +89,7 @@ class BackupService:
             raise Conflict(
                 f"{scope.namespace} has {_MANUAL_BACKUPS_MAX} backups: delete some first"
             )
-        backup = Backup(**await self._new_fields(scope))
+        backup = Backup(**await self.new_fields(scope))
         await self._records.create(backup)
         return backup
 
@@ -102,7 +103,7 @@ class BackupService:
                 "or use --allow-partial, with which the missing ones start empty"
             )
         restore = Restore(
-            **await self._new_fields(scope),
+            **await self.new_fields(scope),
             request=replace(request, backup=backup.id),
             groups=scope.user.groups,
             extra=scope.user.extra,
@@ -115,7 +116,7 @@ class BackupService:
         """Start a verification."""
         backup, _ = await self._select(scope, request.backup, "")
         request = replace(request, backup=backup.id)
-        verification = Verification(**await self._new_fields(scope), request=request)
+        verification = Verification(**await self.new_fields(scope), request=request)
         await self._records.create(verification)
         return verification
 
@@ -124,6 +125,8 @@ class BackupService:
         found = await self.get(scope, operation_id)
         if isinstance(found, Backup):
             return await self._records.update(found, lambda _: True, phase="Deleting", errors=())
+        if isinstance(found, Move) and found.is_active:  # The leader cleans up by its row.
+            return await self._records.update(found, phase="Failed", errors=("it was cancelled",))
         await self._records.delete(found)
         return found
 
@@ -186,7 +189,8 @@ class BackupService:
         remedy = "; ".join(listed.warnings) or "see `decube backups list`"
         raise NotFound(f"{scope.namespace} has no {kind}{content}: {remedy}")
 
-    async def _new_fields(self, scope: Scope) -> dict[str, Any]:
+    async def new_fields(self, scope: Scope) -> dict[str, Any]:
+        """Return the common fields of a new operation."""
         operations = await self._records.operations(scope.namespace)
         if sum(operation.is_active for operation in operations) >= _ACTIVE_MAX:
             raise Conflict(

@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+from collections.abc import Callable
 from typing import Final
 
 import msgspec
@@ -48,11 +49,16 @@ async def list_schedules(session: Session, namespace: str) -> list[Schedule]:
     return msgspec.convert(response, ScheduleList).schedules
 
 
-async def wait(session: Session, current: AnyOperation) -> AnyOperation:
+async def wait(
+    session: Session,
+    current: AnyOperation,
+    observe: Callable[[AnyOperation], None] = lambda _: None,
+) -> AnyOperation:
     """Return an operation when it has ended, also after a failover. `NotFound` once deleted."""
     path, failures = f"{current.namespace}/{current.id}?wait", 0
     with progress_bar(f"{type(current).__name__.lower()} {current.id}", in_bytes=True) as show:
         while current.is_active or (current.phase == "Deleting" and not current.errors):
+            observe(current)
             show(current.done_bytes, current.total_bytes or None)
             try:
                 current, failures = await operation(session, "GET", path), 0

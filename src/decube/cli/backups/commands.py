@@ -67,7 +67,7 @@ def create(
 def list_(
     *,
     restores: Annotated[
-        bool, Parameter(negative=(), help="List restores and verifications instead.")
+        bool, Parameter(negative=(), help="List restores, verifications and moves instead.")
     ] = False,
     all_namespaces: AllNamespaces = False,
     cluster: Cluster = Cluster(),

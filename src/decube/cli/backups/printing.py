@@ -6,7 +6,7 @@ from datetime import datetime
 
 import msgspec
 
-from decube.backups.types import AnyOperation, Backup, Restore, Schedule, Volume
+from decube.backups.types import AnyOperation, Backup, Move, Restore, Schedule, Volume
 from decube.cli.terminal.output import format_size, print_line, print_list, print_object
 from decube.cli.terminal.table import escape_controls, print_table
 from decube.kit.errors import DecubeError
@@ -106,6 +106,14 @@ def _fields(operation: AnyOperation) -> list[tuple[str, str]]:
             ("Objects", str(operation.objects or "")),
             ("Verified", _time(operation.verified_at)),
             ("Damage", operation.damage),
+        ]
+    if isinstance(operation, Move):
+        return [
+            *fields,
+            ("Volumes", ", ".join(sorted(operation.claims))),
+            ("Nodes", f"from {operation.source} to {operation.target}"),
+            ("Backup", operation.backup),
+            ("Step", operation.step),
         ]
     fields.append(("Backup", operation.request.backup))
     if isinstance(operation, Restore):

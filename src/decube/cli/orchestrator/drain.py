@@ -23,12 +23,14 @@ from decube.cli.orchestrator.wait import (
     deletion_condition,
     wait_for_conditions,
 )
+from decube.cli.terminal.confirmation import ask, is_interactive
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
-from decube.kit.errors import Conflict, Exhausted, Internal, Invalid, NotFound, Unavailable
+from decube.kit.errors import Conflict, Denied, Exhausted, Internal, Invalid, NotFound, Unavailable
 from decube.kit.text import count_of, join_abbreviated
 
 if TYPE_CHECKING:
+    from decube.backups.types import Move
     from decube.client.kubernetes.discovery import ApiResource
     from decube.client.kubernetes.reconnection import Reconnector
     from decube.kube.api import Pod
@@ -62,6 +64,10 @@ def drain(
     *,
     options: DrainOptions = DrainOptions(),
     grace_period: GracePeriod = -1,
+    move_volumes: Annotated[
+        bool | None,
+        Parameter(help="Move the local volumes of the pods to other nodes. A terminal asks."),
+    ] = None,
     undo: Annotated[bool, Parameter(negative=(), help="Uncordon the node.")] = False,
     cluster: WaitingCluster = WaitingCluster(),
     output: Output = "table",
@@ -69,11 +75,13 @@ def drain(
     """Cordon a node and evict its pods.
 
     PodDisruptionBudgets are respected: the command waits until each eviction is
-    allowed, for at most 10 minutes.
+    allowed, for at most 10 minutes. A pod with a local volume cannot start on
+    another node, unless the volume moves too.
 
     For example:
 
         decube drain worker-1 --ignore-daemonsets
+        decube drain worker-1 --ignore-daemonsets --move-volumes
         decube drain worker-1 --undo
     """
     name = node.removeprefix("node/").removeprefix("nodes/")
@@ -84,14 +92,17 @@ def drain(
         path = nodes.resource.path("", name)
         await session.api.call("GET", path)
         evicted: list[str] = []
+        moves: list[Move] = []
         if not undo:
             # A rejection must leave the node as it was.
-            plan_drain(await _list_pods_on_node(session, pods, name), options)
+            to_evict = plan_drain(await _list_pods_on_node(session, pods, name), options)
+            moves = await _plan_volume_moves(session, to_evict, is_requested=move_volumes)
         patch = {"spec": {"unschedulable": None if undo else True}}
         await session.api.call("PATCH", path, patch, media_type=STRATEGIC_MERGE_PATCH)
         if output == "table":
             print_line(f"node/{name} accepts " + ("pods again" if undo else "no new pods"))
         if not undo:
+            await _move_volumes(session, moves, output)
             timeout_s = cluster.timeout_s(_TIMEOUT_S)
             # The scheduler could bind more pods until the patch.
             on_node = await _list_pods_on_node(session, pods, name)
@@ -109,6 +120,51 @@ def drain(
             print_line(f"node/{name} is drained; `decube drain {name} --undo` lets pods return")
 
     cluster.run(work)
+
+
+async def _plan_volume_moves(
+    session: Session, pods: list["Pod"], *, is_requested: bool | None
+) -> list["Move"]:
+    """Return the moves of the pods' local volumes, if the user wants them."""
+    from decube.backups.types import MoveRequest
+    from decube.cli.backups import moves
+    from decube.cli.orchestrator.volume_inventory import read_inventory
+
+    used = {
+        f"{pod['metadata']['namespace']}/{volume['persistentVolumeClaim']['claimName']}"
+        for pod in pods
+        for volume in pod["spec"].get("volumes") or ()
+        if "persistentVolumeClaim" in volume
+    }
+    if is_requested is False or not used:
+        return []
+    try:
+        local = {v.record.claim for v in await read_inventory(session.api) if v.is_bound}
+    except Denied:
+        if is_requested:
+            raise
+        return []
+    if not (claims := sorted(used & local)):
+        return []
+    if is_requested is None:
+        names = join_abbreviated(claims, _NAMES_MAX)
+        report(f"pods with these local volumes cannot start on another node: {names}")
+        if not is_interactive():
+            report("--move-volumes moves the volumes too")
+            return []
+        if not ask("Move the volumes to other nodes?"):
+            return []
+    keys = [(claim.split("/")[0], claim.split("/")[1]) for claim in claims]
+    return await moves.plan_moves(session, keys, MoveRequest(volume=""))
+
+
+async def _move_volumes(session: Session, plans: list["Move"], output: str) -> None:
+    from decube.cli.backups import moves
+
+    results = await moves.run_moves(session, plans)
+    if output == "table":
+        moves.print_moves(results, output)
+    moves.require_success(results)
 
 
 async def drain_completely(session: Session, node: str, timeout_s: float) -> None:

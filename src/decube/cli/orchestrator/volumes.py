@@ -8,17 +8,27 @@ from cyclopts import App, Parameter
 from decube.cli.options import Output
 from decube.cli.orchestrator.options import Cluster, Session
 from decube.cli.terminal.confirmation import Yes, confirm
-from decube.cli.terminal.output import print_line, print_list, print_object
+from decube.cli.terminal.errors import report
+from decube.cli.terminal.output import format_size, print_line, print_list, print_object
 from decube.cli.terminal.table import print_table
 from decube.kit.errors import Conflict, Invalid, NotFound
+from decube.kit.text import count_of
 
 if TYPE_CHECKING:
+    from decube.backups.types import Move
     from decube.cli.orchestrator.volume_inventory import LocalVolume
     from decube.client.kubernetes.client import KubernetesClient
     from decube.kube.api import ObjectReference, PersistentVolume, PersistentVolumeClaim
 
 Name = Annotated[str, Parameter(help="The volume, as `decube volumes list` shows it.")]
 OnNode = Annotated[str, Parameter(help="The node, if several have a directory with this name.")]
+ClaimName = Annotated[
+    str, Parameter(help="NAME or NAMESPACE/NAME of the claim, or the name of its volume.")
+]
+ToNode = Annotated[str, Parameter(help="The new node; by default one that suits the pods.")]
+FromNode = Annotated[str, Parameter(name="--from", help="Take all volumes of this node.")]
+DryRun = Annotated[bool, Parameter(negative=(), help="Only show what would happen.")]
+Wait = Annotated[bool, Parameter(help="Wait for the end; it also continues without this command.")]
 app = App(name="volumes", help="Manage the volumes on the disks of nodes.", version_flags=[])
 
 
@@ -26,33 +36,134 @@ app = App(name="volumes", help="Manage the volumes on the disks of nodes.", vers
 def list_(*, cluster: Cluster = Cluster(), output: Output = "table") -> None:
     """List the volumes on the disks of nodes.
 
-    The files of an Orphaned volume exist without a PersistentVolume, for example
-    after a restore. The directory of a Missing one has vanished.
+    USED is what a volume occupies on its node, if that responds. The files of an
+    Orphaned volume exist without a PersistentVolume, for example after a restore.
+    The directory of a Missing one has vanished.
 
     For example:
 
         decube volumes list
     """
+    from decube.cli.backups.moves import format_age
+    from decube.cli.backups.volume_details import read_last_backups, read_sizes
     from decube.cli.orchestrator.volume_inventory import read_inventory
+    from decube.model.timestamps import rfc3339
 
-    rows = [
-        {
-            "name": local.name,
-            "node": local.node,
-            "status": local.status,
-            "claim": local.record.claim,
-            "capacity": local.record.capacity,
-        }
-        for local in cluster.run(lambda session: read_inventory(session.api))
-    ]
+    volumes = cluster.run(lambda session: read_inventory(session.api))
+    if output == "name":
+        for local in volumes:
+            print_line(local.name)
+        return
+    sizes = cluster.run(lambda session: read_sizes(session, {local.node for local in volumes}))
+    backups = cluster.run(read_last_backups) if volumes else {}
+    objects, rows = [], []
+    for local in volumes:
+        size, claim = sizes.get((local.node, local.name)), local.record.claim
+        saved_at = backups.get(claim) if backups and local.is_bound else None
+        fields = {"name": local.name, "node": local.node, "status": local.status, "claim": claim}
+        fields["capacity"] = local.record.capacity
+        objects.append(
+            {**fields, "used_bytes": size, "last_backup": saved_at and rfc3339(saved_at)}
+        )
+        never = "never" if backups is not None and local.is_bound else ""
+        age = f"{format_age(saved_at)} ago" if saved_at else never
+        rows.append([*fields.values(), "" if size is None else format_size(size), age])
     if output in ("json", "yaml"):
-        print_list("volumes", rows, output)
-    elif output == "name":
-        for row in rows:
-            print_line(row["name"])
+        print_list("volumes", objects, output)
     else:
-        columns = ("NAME", "NODE", "STATUS", "CLAIM", "CAPACITY")
-        print_table(columns, [[cell or "-" for cell in row.values()] for row in rows])
+        columns = ("NAME", "NODE", "STATUS", "CLAIM", "CAPACITY", "USED", "LAST BACKUP")
+        print_table(columns, [[cell or "-" for cell in row] for row in rows])
+
+
+@app.command
+def move(
+    claim: ClaimName = "",
+    /,
+    *,
+    to: ToNode = "",
+    from_: FromNode = "",
+    keep_source: Annotated[
+        bool, Parameter(negative=(), help="Keep the old copy, as a Released volume.")
+    ] = False,
+    ignore_budgets: Annotated[
+        bool, Parameter(negative=(), help="Stop the pods despite their disruption budgets.")
+    ] = False,
+    dry_run: DryRun = False,
+    wait: Wait = True,
+    cluster: Cluster = Cluster(),
+    output: Output = "table",
+) -> None:
+    """Move a volume to another node, with a short stop of its pods.
+
+    It copies the files while the pods run, stops them, copies what has changed,
+    and lets them start on the new node. Volumes that share a pod move together.
+    The old copy is deleted when the pods are ready. It needs no backup.
+
+    For example:
+
+        decube volumes move data-db-0 -n shop --to worker-2
+        decube volumes move --from worker-1 --dry-run
+    """
+    from decube.backups.types import MoveRequest
+    from decube.cli.backups import moves
+
+    request = MoveRequest(
+        volume="", node=to, keeps_source=keep_source, ignores_budgets=ignore_budgets
+    )
+
+    async def work(session: Session) -> "list[Move]":
+        claims = await moves.select_claims(session, claim, from_)
+        plans = await moves.plan_moves(session, claims, request)
+        return plans if dry_run else await moves.run_moves(session, plans, wait=wait)
+
+    results = cluster.run(work)
+    moves.print_moves(results, output)
+    moves.require_success(results)
+
+
+@app.command
+def recover(
+    claim: ClaimName = "",
+    /,
+    *,
+    to: ToNode = "",
+    from_: FromNode = "",
+    backup: Annotated[str, Parameter(help="The id of the backup; by default the last one.")] = "",
+    dry_run: DryRun = False,
+    wait: Wait = True,
+    yes: Yes = False,
+    cluster: Cluster = Cluster(),
+    output: Output = "table",
+) -> None:
+    """Bring the volume of a lost node back from its last backup, on another node.
+
+    It says how old the data is, and asks first. The pods start on the new node,
+    with the volumes that they share. If the lost node returns, its copy stays
+    as a Released volume, which no pod mounts.
+
+    For example:
+
+        decube volumes recover data-db-0 -n shop
+        decube volumes recover --from worker-1 --yes
+    """
+    from decube.backups.types import MoveRequest
+    from decube.cli.backups import moves
+
+    request = MoveRequest(volume="", node=to, from_backup=True, backup=backup)
+    claims = cluster.run(lambda session: moves.select_claims(session, claim, from_))
+    # One volume without a backup must not keep a node's others down.
+    results = plans = cluster.run(
+        lambda session: moves.plan_moves(session, claims, request, skips_errors=bool(from_))
+    )
+    if not dry_run:
+        for plan in plans:
+            report(f"recovering {moves.describe_plan(plan)}")
+        confirm("continue without all that was written after the backup", yes=yes)
+        results = cluster.run(lambda session: moves.run_moves(session, plans, wait=wait))
+    moves.print_moves(results, output)
+    moves.require_success(results)
+    if left := set(claims) - {(plan.namespace, name) for plan in plans for name in plan.claims}:
+        raise Conflict(f"{count_of(len(left), 'volume')} of {from_} cannot be recovered")
 
 
 @app.command

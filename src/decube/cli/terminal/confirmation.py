@@ -31,13 +31,18 @@ def confirm(action: str, *, yes: bool) -> None:
         return
     if not is_interactive():
         raise Invalid(f"--yes is required to {action} without a terminal", field="yes")
+    if not ask(f"This will {action}. Continue?"):
+        raise Invalid("not confirmed: nothing was changed", field="yes")
+
+
+def ask(question: str) -> bool:
+    """Return whether the user of the terminal says yes."""
     # Standard output can be a file.
-    sys.stderr.write(f"This will {action}. Continue? [y/N] ")
+    sys.stderr.write(f"{question} [y/N] ")
     sys.stderr.flush()
     if hasattr(select, "poll"):  # on Windows, `select` takes only sockets
         _wait_for_input(sys.stdin)
-    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
-        raise Invalid("not confirmed: nothing was changed", field="yes")
+    return sys.stdin.readline().strip().lower() in ("y", "yes")
 
 
 def _wait_for_input(stdin: TextIO) -> None:

@@ -51,6 +51,7 @@ from decube.kube.api import (
     StorageClass,
 )
 from decube.kube.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, STORAGE_CLASSES
+from decube.kube.local_volumes import is_local_path_volume
 from decube.kube.metadata import (
     ObjectKey,
     annotations_of,
@@ -339,7 +340,10 @@ class VolumeStatusController(Controller[PersistentVolume]):
             return ReconcilePlan()
         # The claim is bound to another volume.
         is_provisioned = PROVISIONED_BY in annotations_of(volume)
-        if is_provisioned and volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete":
+        is_deletable = (
+            is_provisioned and volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
+        )
+        if is_deletable or is_local_path_volume(volume):  # No claim must get a moved one's files.
             return _plan_volume_phase_update(volume, "Released", snapshot)
         return ReconcilePlan([plan_update(volume, partial(_without_claim_binding, claim=claim))])
 

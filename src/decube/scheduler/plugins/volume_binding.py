@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
+from decube.kube.local_volumes import MOVING
 from decube.kube.node_affinity import NodeSelectorMatcher
 from decube.kube.quantities import parse_quantity
 from decube.kube.volumes import BIND_COMPLETED, NO_PROVISIONER, SELECTED_NODE
@@ -64,7 +65,7 @@ class VolumeBindingPlugin:
         """By the JSON of a `nodeAffinity`, for one version of the nodes. Never modified."""
         self._nodes_version = self._nodes.version
 
-    def pre_filter(self, pod: PodInfo) -> str:
+    def pre_filter(self, pod: PodInfo) -> str:  # noqa: PLR0911 - one for each reason
         """Return why the pod's claims make it unschedulable on every node, or ""."""
         for name in pod.claims:
             claim = self._storage.claims.get((pod.namespace, name))
@@ -75,6 +76,8 @@ class VolumeBindingPlugin:
                 return f'persistentvolumeclaim "{name}" bound to non-existent {volume}'
             if claim.metadata.deletion_timestamp:
                 return f'persistentvolumeclaim "{name}" is being deleted'
+            if MOVING in claim.metadata.annotations:
+                return f'persistentvolumeclaim "{name}" is being moved to another node'
             owners = [owner.uid for owner in claim.metadata.owner_references if owner.controller]
             if any(own == name and uid not in owners for own, uid in pod.ephemeral_claims):
                 return f'persistentvolumeclaim "{name}" was not created for this pod'

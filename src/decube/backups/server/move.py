@@ -1,0 +1,287 @@
+"""Runs a move or a recovery: each claim gets a new PersistentVolume on the target node.
+
+    copy while pods run -> fence -> stop pods -> copy the rest -> switch -> unfence -> delete source
+
+A fence is the annotation `MOVING` of a claim, with which no pod starts. The switch is one write of
+the claim, and only while that has this attempt's fence. So at any time a claim names a volume with
+all its files. A repeated attempt starts anew for the claims that have not switched.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+
+from decube.backups.protocol import RestoreTask, VolumeSource, VolumeTarget
+from decube.backups.server.move_cleanup import change, clean_up, delete_with_files
+from decube.backups.server.move_copy import copy_volumes
+from decube.backups.server.move_plan import pods_using, require_lost
+from decube.backups.server.nodes import run_on_nodes
+from decube.backups.types import Backup
+from decube.kit.errors import Conflict, DecubeError, Exhausted, NotFound, Unavailable
+from decube.kit.ids import RandomIds
+from decube.kit.tasks import delay_cancellation
+from decube.kube.kinds import NODES, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
+from decube.kube.local_volumes import (
+    MOVER,
+    MOVING,
+    STATE,
+    VolumeDirectoryState,
+    local_volume_path_and_affinity,
+    new_local_volume_metadata,
+    node_name_of_local_volume,
+)
+from decube.kube.metadata import annotations_of, is_terminating, name_of, uid_of
+from decube.kube.pods import is_ready, termination_grace_period_s
+from decube.kube.volumes import SELECTED_NODE
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from decube.backups.server.context import BackupContext
+    from decube.backups.server.nodes import ProgressByClaim
+    from decube.backups.types import Move, MovedVolume
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.kube.api import PersistentVolume, PersistentVolumeClaim, Pod
+
+_IDENTITY: Final = (("impersonate-user", MOVER), ("impersonate-group", "system:masters"))
+_POLL_S: Final = 0.2
+_BUDGET_S_MAX: Final = 120.0
+_STOP_S_MAX: Final = 120.0
+"""In addition to the grace period of the pods."""
+_BIND_S_MAX: Final = 60.0
+_START_S_MAX: Final = 300.0
+_CLEANUP_S_MAX: Final = 10.0
+
+
+async def run_move(context: BackupContext, move: Move, progress: ProgressByClaim) -> Move:
+    """Return the finished move. Raises `DecubeError`, and then has deleted no source."""
+    with context.api(_IDENTITY) as api:
+        return await _Attempt(context, api, move).run(progress)
+
+
+class _Attempt:
+    def __init__(self, context: BackupContext, api: KubernetesClient, move: Move) -> None:
+        self._context, self._api, self._move = context, api, move
+        self._namespace, self._clock = move.namespace, context.clock
+        self._mark = f"{move.id}/{move.attempts}"
+        self._copies: dict[MovedVolume, str] = {}
+        """The names of the new volumes. They are random, so that no attempt replaces files."""
+        self._stopped_at_s: float | None = None
+
+    async def run(self, progress: ProgressByClaim) -> Move:
+        await self._clean_up()
+        for volume in self._move.volumes:
+            if not await self._has_switched(volume):
+                self._copies[volume] = f"pvc-{RandomIds().uid()}"
+        try:
+            if self._copies:
+                await self._create_volumes()
+                await (self._restore if self._move.backup else self._copy)(progress)
+                await delay_cancellation(self._switch(), _CLEANUP_S_MAX)
+            # The scheduler may have placed one just before it saw the fence.
+            await self._delete_pods()
+        finally:
+            with suppress(DecubeError):  # The leader tries it again.
+                await delay_cancellation(self._clean_up(), _CLEANUP_S_MAX)
+        return await self._finish()
+
+    async def _clean_up(self) -> None:
+        is_own = lambda mark: mark.startswith(f"{self._move.id}/")  # noqa: E731 - one use
+        await clean_up(self._api, self._namespace, is_own)
+
+    async def _report(self, step: str) -> None:
+        self._move = await self._context.records.update(self._move, step=step)
+
+    async def _has_switched(self, volume: MovedVolume) -> bool:
+        claim = await self._api.get(PERSISTENT_VOLUME_CLAIMS, self._namespace, volume.name)
+        current = await self._api.get(PERSISTENT_VOLUMES, "", claim["spec"].get("volumeName", "-"))
+        is_on_target = node_name_of_local_volume(current) == self._move.target
+        if uid_of(claim) != volume.uid or not is_on_target:
+            _require_unchanged(claim, volume)
+        return is_on_target
+
+    async def _create_volumes(self) -> None:
+        """They precede their directories, so that `clean_up` finds these."""
+        node = self._move.target
+        for volume, name in self._copies.items():
+            old = await self._api.get(PERSISTENT_VOLUMES, "", volume.source)
+            metadata = new_local_volume_metadata(node, name, VolumeDirectoryState.PENDING)
+            metadata["annotations"][MOVING] = self._mark
+            # Without the uid, the volume waits for the claim instead of counting as released.
+            claim = {"kind": "PersistentVolumeClaim", "namespace": self._namespace}
+            spec = {**old["spec"], **local_volume_path_and_affinity(node, name)}
+            spec |= {"claimRef": {**claim, "name": volume.name}, "hostPath": None}
+            await self._api.create(PERSISTENT_VOLUMES, "", {"metadata": metadata, "spec": spec})
+
+    async def _copy(self, progress: ProgressByClaim) -> None:
+        await self._wait_for_budgets()
+        await self._report(f"copying to {self._move.target}")
+        volumes = {VolumeSource(v.name, v.source): name for v, name in self._copies.items()}
+        await copy_volumes(self._context, self._move, volumes, self._stop_pods, progress)
+
+    async def _stop_pods(self) -> None:
+        await self._wait_for_budgets()
+        await self._report("stopping the pods")
+        self._stopped_at_s = self._clock.monotonic_s()
+        await self._fence()
+        await self._delete_pods()
+        await self._report("copying the last changes")
+
+    async def _restore(self, progress: ProgressByClaim) -> None:
+        context, move = self._context, self._move
+        backup = await context.records.get(move.namespace, move.backup)
+        if not isinstance(backup, Backup) or not backup.is_restorable:
+            raise NotFound(f"the backup {move.backup} is gone")
+        await self._report(f"restoring on {move.target}")
+        targets = [
+            VolumeTarget(volume.name, name, volume.saved.snapshot, volume.saved.owner, is_new=True)
+            for volume, name in self._copies.items()
+            if volume.saved and not volume.starts_empty
+        ]
+        repository = context.repository(move.namespace, "volumes", backup.server)
+        async with context.open(repository, "read") as (session, access):
+            tasks = {move.target: RestoreTask(access, move.namespace, targets, {}, overwrite=False)}
+            await session.run(run_on_nodes(context, tasks, progress, is_all_or_nothing=True))
+        await self._fence()
+        with suppress(NotFound):  # It may have returned meanwhile.
+            require_lost(await self._api.get(NODES, "", move.source), move.request.volume)
+
+    async def _fence(self) -> None:
+        def fence(volume: MovedVolume, claim: PersistentVolumeClaim) -> dict[str, object]:
+            _require_unchanged(claim, volume)
+            return {"metadata": {"annotations": {MOVING: self._mark}}}
+
+        for volume in self._copies:
+            await self._change_claim(volume, partial(fence, volume))
+
+    async def _switch(self) -> None:
+        def switch(volume: MovedVolume, claim: PersistentVolumeClaim) -> dict[str, object] | None:
+            if claim["spec"].get("volumeName") == self._copies[volume]:
+                return None
+            _require_unchanged(claim, volume)
+            if annotations_of(claim).get(MOVING) != self._mark:
+                raise Conflict(f"the claim {volume.name} has lost its annotation {MOVING}")
+            metadata = {"annotations": {SELECTED_NODE: self._move.target}}
+            return {"metadata": metadata, "spec": {"volumeName": self._copies[volume]}}
+
+        present = {"metadata": {"annotations": {STATE: str(VolumeDirectoryState.PRESENT)}}}
+        for volume, name in self._copies.items():
+            if not volume.starts_empty:
+                await self._api.patch(PERSISTENT_VOLUMES, "", name, present)
+        for volume in self._copies:
+            await self._change_claim(volume, partial(switch, volume))
+        if not await self._wait(self._are_bound, _BIND_S_MAX):
+            raise Unavailable("the new volumes are not bound yet; the old ones stay")
+
+    async def _change_claim(
+        self,
+        volume: MovedVolume,
+        make_patch: Callable[[PersistentVolumeClaim], dict[str, object] | None],
+    ) -> None:
+        await change(self._api, PERSISTENT_VOLUME_CLAIMS, self._namespace, volume.name, make_patch)
+
+    async def _are_bound(self) -> bool:
+        volumes = [await self._api.get(PERSISTENT_VOLUMES, "", n) for n in self._copies.values()]
+        return all(map(_has_claim, volumes))
+
+    async def _pods(self, *, is_on_target: bool) -> list[Pod]:
+        pods = (await self._api.list(PODS, {}, self._namespace))[0]
+        return [
+            pod
+            for pod in pods_using(pods, self._namespace, self._move.claims)
+            if (node := pod["spec"].get("nodeName")) and (node == self._move.target) == is_on_target
+        ]
+
+    async def _wait_for_budgets(self) -> None:
+        """Ask for each pod alone. They must stop together, so evictions could block each other."""
+        obstacles: list[str] = []
+
+        async def allows_all() -> bool:
+            for pod in await self._pods(is_on_target=False):
+                path = PODS.path(self._namespace, name_of(pod), "eviction")
+                eviction = {"apiVersion": "policy/v1", "kind": "Eviction"}
+                body = {**eviction, "metadata": {"name": name_of(pod)}}
+                try:
+                    with suppress(NotFound):
+                        await self._api.call("POST", f"{path}?dryRun=All", body)
+                except Exhausted:
+                    obstacles.append(f"the disruption budget of pod {name_of(pod)}")
+                    return False
+            return True
+
+        if not self._move.request.ignores_budgets and not await allows_all():
+            await self._report(f"waiting for {obstacles[-1]}")
+            if not await self._wait(allows_all, _BUDGET_S_MAX, interval_s=2):
+                raise Conflict(f"{obstacles[-1]} allows no stop: --ignore-budgets overrides it")
+
+    async def _delete_pods(self) -> None:
+        """Delete the pods on other nodes than the target. A lost node would never confirm it."""
+        force = {"gracePeriodSeconds": 0} if self._move.backup else {}
+
+        async def are_gone() -> bool:
+            pods = await self._pods(is_on_target=False)
+            for pod in pods:
+                if force or not is_terminating(pod):
+                    options = {"preconditions": {"uid": uid_of(pod)}, **force}
+                    with suppress(NotFound, Conflict):
+                        await self._api.delete(PODS, self._namespace, name_of(pod), options)
+            return not pods
+
+        pods = await self._pods(is_on_target=False)
+        grace_s = max(map(termination_grace_period_s, pods), default=0)
+        if not await self._wait(are_gone, grace_s + _STOP_S_MAX):
+            raise Unavailable(f"the pods on the node {self._move.source} do not stop")
+
+    async def _finish(self) -> Move:
+        move, errors = self._move, list[str]()
+
+        async def are_ready() -> bool:
+            pods = await self._pods(is_on_target=True)
+            return bool(pods) and all(map(is_ready, pods))
+
+        retain = {"spec": {"persistentVolumeReclaimPolicy": "Retain"}}
+        for volume in move.volumes:
+            with suppress(NotFound):
+                await self._api.patch(PERSISTENT_VOLUMES, "", volume.source, retain)
+        if move.pods:
+            await self._report(f"starting the pods on {move.target}")
+            if not await self._wait(are_ready, _START_S_MAX, interval_s=0.5):
+                errors.append(f"the volumes are on {move.target}, but their pods are not ready")
+        began_s = self._stopped_at_s if move.pods else None
+        stop_s = None if began_s is None else round(self._clock.monotonic_s() - began_s, 1)
+        keeps_source = bool(errors or move.backup or move.request.keeps_source or not move.pods)
+        for volume in () if keeps_source else move.volumes:
+            with suppress(NotFound):
+                await delete_with_files(self._api, volume.source)
+        return replace(
+            self._move,
+            phase="Partial" if errors else "Succeeded",
+            errors=tuple(errors),
+            step="",
+            stop_s=stop_s,
+            is_source_deleted=not keeps_source,
+        )
+
+    async def _wait(
+        self, holds: Callable[[], Awaitable[bool]], limit_s: float, interval_s: float = _POLL_S
+    ) -> bool:
+        deadline_s = self._clock.monotonic_s() + limit_s
+        while not await holds():
+            if self._clock.monotonic_s() > deadline_s:
+                return False
+            await self._clock.sleep(interval_s)
+        return True
+
+
+def _require_unchanged(claim: PersistentVolumeClaim, volume: MovedVolume) -> None:
+    current = uid_of(claim), claim["spec"].get("volumeName")
+    if current != (volume.uid, volume.source) or is_terminating(claim):
+        raise Conflict(f"the claim {volume.name} was deleted or replaced meanwhile")
+
+
+def _has_claim(volume: PersistentVolume) -> bool:
+    return "uid" in volume["spec"].get("claimRef", {})
