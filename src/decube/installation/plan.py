@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from decube.installation.identity import Identity
     from decube.installation.layout import Installation, Layout
     from decube.installation.server_data import Restore
+    from decube.keyring.secret_file import SecretLines
     from decube.model.joining import Role
 
 _OWN_TOKEN_TTL_S: Final = 600
@@ -59,12 +60,13 @@ class Plan:
     steps: list[Step]
 
 
-def plan_install(
+def plan_install(  # noqa: PLR0913, PLR0917 - the options of the command
     layout: Layout,
     identity: Identity,
     given: RawSettings,
     restore: Restore | None,
     on_wait: Callable[[str], None],
+    secrets: SecretLines | None = None,
 ) -> Plan:
     """Plan the first server of a cluster, or the repair of any server. Raises `DecubeError`."""
     installation = describe_installation(layout, "server", identity, default_route_host())
@@ -97,6 +99,7 @@ def plan_install(
     units = services.render_units(layout, installation, server)
     steps = [
         *([server_data.restore_step(layout, restore)] if restore else []),
+        *([server_data.secret_step(layout, secrets)] if secrets else []),
         *release_key_steps(layout.release_keys, identity.release_keys),
         *_machine_steps(layout, installation, server, units),
         *before_move,

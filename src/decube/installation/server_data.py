@@ -17,7 +17,8 @@ from decube.archives.location.directory import shared_group_of, sharing_remedy
 from decube.installation.layout import SERVER_USER, STORE_LOCATION_FILE
 from decube.installation.steps import Step, directory_step, is_owned_by
 from decube.installation.users import may_be_a_server, server_groups
-from decube.kit.errors import Denied
+from decube.keyring.sources import SECRET_FILE, read_secret_lines, write_secrets
+from decube.kit.errors import Conflict, Denied
 from decube.kit.files import PARTIAL, replace_file, sync_directory
 
 if TYPE_CHECKING:
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.installation.layout import Layout
+    from decube.keyring.secret_file import SecretLines
 
 _STORE_ENTRIES: Final = ("etcd", "cluster", STORE_LOCATION_FILE)
 _RESTORED: Final = "restored"
@@ -87,6 +89,25 @@ def restore_step(layout: Layout, restore: Restore) -> Step:
         return restored_source(layout) == restore.source and not restored.exists()
 
     return Step(f"restore {restore.source}", is_done, apply)
+
+
+def secret_step(layout: Layout, secrets: SecretLines) -> Step:
+    """Return the step that gives a new cluster the secret of an earlier one, for its backups."""
+    file = layout.server_data / SECRET_FILE
+
+    def is_done() -> bool:
+        return file.exists() and set(secrets.lines) <= set(read_secret_lines(file).lines)
+
+    def apply() -> None:
+        if has_store(layout) or file.exists():
+            raise Conflict(
+                "the server on this machine has another cluster secret already",
+                hint="see `decube manual application-backups#on-new-machines`",
+            )
+        layout.server_data.mkdir(mode=_PRIVATE, parents=True, exist_ok=True)
+        write_secrets(file, secrets)
+
+    return Step(f"write {file}", is_done, apply)
 
 
 def ownership_step(layout: Layout) -> Step:

@@ -78,19 +78,19 @@ def _s3_client(url: str) -> Any:  # noqa: ANN401 - boto3 has no types
 
 
 @contextmanager
-def s3_server() -> Iterator[S3Server]:
+def s3_server(host: str = "127.0.0.1") -> Iterator[S3Server]:
     """Run a server with one empty bucket."""
-    with aws_server() as url:
+    with aws_server(host) as url:
         server = S3Server(url)
         server.client().create_bucket(Bucket=BUCKET)
         yield server
 
 
 @contextmanager
-def aws_server() -> Iterator[str]:
+def aws_server(host: str = "127.0.0.1") -> Iterator[str]:
     """Run a server for all services of AWS and return its address."""
     process = subprocess.Popen(
-        [sys.executable, "-c", _SERVE],
+        [sys.executable, "-c", _SERVE, host],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.DEVNULL,
@@ -110,7 +110,7 @@ import gc, sys
 # Most of its time goes into imports and large models, which are never garbage.
 gc.set_threshold(200_000)
 from moto.server import ThreadedMotoServer
-server = ThreadedMotoServer(ip_address="127.0.0.1", port=0, verbose=False)
+server = ThreadedMotoServer(ip_address=sys.argv[1], port=0, verbose=False)
 server.start()
 print("http://{}:{}".format(*server.get_host_and_port()), flush=True)
 sys.stdin.read()

@@ -170,12 +170,15 @@ def shop_on_three_machines(directory: Path, release: Release, lifetime_s: int) -
             yield Shop(lab, pebble)
 
 
-def _write_source(source: Path, database_node: str) -> None:
-    programs, base = require("PostgreSQL").parent, source / "base"
+def write_postgres_root(base: Path, *more_programs: str) -> Path:
+    """Write the files of an image with PostgreSQL, and return the directory of its programs."""
+    programs = require("PostgreSQL").parent
     Image(files={"etc/passwd": b"root:x:0:0::/:/bin/sh\npostgres:x:70:70::/:/bin/sh\n"}).unpack(
         base
     )
-    files = [programs / name for name in ("postgres", "initdb", "psql", "pg_isready")]
+    files = [
+        programs / name for name in ("postgres", "initdb", "psql", "pg_isready", *more_programs)
+    ]
     files += [programs.parent / "lib" / name for name in ("plpgsql.so", "dict_snowball.so")]
     libraries = {library for file in files for library in _libraries_of(file)}
     for file in (*files, *libraries):
@@ -183,6 +186,11 @@ def _write_source(source: Path, database_node: str) -> None:
         shutil.copy(file, copy)
     shared = Path("usr/share/postgresql", programs.parent.name)
     shutil.copytree("/" / shared, base / shared, ignore=shutil.ignore_patterns("man"))
+    return programs
+
+
+def _write_source(source: Path, database_node: str) -> None:
+    programs = write_postgres_root(source / "base")
     (source / "www/cgi-bin").mkdir(parents=True)
     for name, text in {
         "compose.yaml": _COMPOSE,

@@ -43,7 +43,13 @@ class RestoreOptions:
             "Without an id or name, the newest snapshot."
         ),
     ] = ""
-    secret_file: Annotated[Path | None, Parameter(help="The file with the cluster secret.")] = None
+    secret_file: Annotated[
+        Path | None,
+        Parameter(
+            help="The file with the cluster secret. Without --restore, a new cluster gets it, "
+            "and can read the backups of the old one."
+        ),
+    ] = None
     identity_file: Annotated[
         Path | None, Parameter(help="The age identity that decrypts the snapshot.")
     ] = None
@@ -119,9 +125,11 @@ def install(
     from decube.installation.plan import plan_install
     from decube.installation.release_keys import read_key_options
     from decube.installation.updater.setup import read_trust_options
+    from decube.keyring.sources import read_secret_lines
 
     given = read_options(config, dict(map(split_set_option, assignments)) | virtual.as_settings())
-    restore = _prepare_restore(snapshot)
+    restore, file = _prepare_restore(snapshot), snapshot.secret_file
+    secrets = read_secret_lines(file) if file and not restore else None
     identity = Identity(
         name=name,
         host=host,
@@ -131,14 +139,14 @@ def install(
         trusted_keys=read_trust_options(trust_keys),
     )
     with changing_machine("install", _WITHOUT_SYSTEMD) as layout:
-        plan = plan_install(layout, identity, given, restore, report_wait)
+        plan = plan_install(layout, identity, given, restore, report_wait, secrets)
         execute_plan(layout, plan, output, dry_run=dry_run)
 
 
 def _prepare_restore(snapshot: RestoreOptions) -> "Restore | None":
     if not snapshot.restore:
-        if snapshot != RestoreOptions():
-            raise Invalid("--secret-file and --identity-file go with --restore", field="restore")
+        if snapshot.identity_file:
+            raise Invalid("--identity-file goes with --restore", field="restore")
         return None
     import os
 
