@@ -47,7 +47,8 @@ def create(
         decube backups create -n shop
         decube backups create -A
     """
-    from decube.cli.backups import api, printing
+    from decube.cli.backups import printing
+    from decube.cli.orchestrator.operations import api
 
     async def work(session: Session) -> "list[AnyOperation]":
         names = await _namespaces(session) if all_namespaces else [_namespace(session)]
@@ -83,7 +84,8 @@ def list_(
         decube backups list -A
     """
     from decube.backups.types import Backup
-    from decube.cli.backups import api, printing
+    from decube.cli.backups import printing
+    from decube.cli.orchestrator.operations import api
 
     operations = cluster.run(
         lambda session: api.list_operations(session, "" if all_namespaces else _namespace(session))
@@ -100,7 +102,8 @@ def show(id_: Id, /, *, cluster: Cluster = Cluster(), output: ObjectOutput = "ta
 
         decube backups show 20270105-030000-5f2a9c -n shop
     """
-    from decube.cli.backups import api, printing
+    from decube.cli.backups import printing
+    from decube.cli.orchestrator.operations import api
 
     path = _id(id_)
     found = cluster.run(lambda s: api.operation(s, "GET", f"{_namespace(s)}/{path}"))
@@ -201,7 +204,7 @@ def delete(
 
         decube backups delete 20270105-030000-5f2a9c -n shop
     """
-    from decube.cli.backups import api
+    from decube.cli.orchestrator.operations import api
     from decube.kit.errors import Unavailable
 
     if not (names := list(dict.fromkeys(map(_id, ids)))):
@@ -263,7 +266,8 @@ def schedule(
         decube backups schedule --off -n shop
     """
     from decube.backups.types import Retention, ScheduleRequest
-    from decube.cli.backups import api, printing
+    from decube.cli.backups import printing
+    from decube.cli.orchestrator.operations import api
 
     keep = Retention(last=keep_last, daily=keep_daily, weekly=keep_weekly, monthly=keep_monthly)
     if not all(0 <= n <= _KEEP_MAX for n in (keep_last, keep_daily, keep_weekly, keep_monthly)):
@@ -327,7 +331,8 @@ def password(
 
 
 def _run(cluster: Cluster, action: str, request: object, output: str, *, wait: bool) -> None:
-    from decube.cli.backups import api, printing
+    from decube.cli.backups import printing
+    from decube.cli.orchestrator.operations import api
 
     async def work(session: Session) -> "AnyOperation":
         started = await api.operation(session, "POST", f"{_namespace(session)}/{action}", request)

@@ -127,7 +127,7 @@ async def _plan_volume_moves(
 ) -> list["Move"]:
     """Return the moves of the pods' local volumes, if the user wants them."""
     from decube.backups.types import MoveRequest
-    from decube.cli.backups import moves
+    from decube.cli.orchestrator.operations import moves
     from decube.cli.orchestrator.volume_inventory import read_inventory
 
     used = {
@@ -159,7 +159,7 @@ async def _plan_volume_moves(
 
 
 async def _move_volumes(session: Session, plans: list["Move"], output: str) -> None:
-    from decube.cli.backups import moves
+    from decube.cli.orchestrator.operations import moves
 
     results = await moves.run_moves(session, plans)
     if output == "table":

@@ -44,8 +44,8 @@ def list_(*, cluster: Cluster = Cluster(), output: Output = "table") -> None:
 
         decube volumes list
     """
-    from decube.cli.backups.moves import format_age
-    from decube.cli.backups.volume_details import read_last_backups, read_sizes
+    from decube.cli.orchestrator.operations.moves import format_age
+    from decube.cli.orchestrator.operations.volume_details import read_last_backups, read_sizes
     from decube.cli.orchestrator.volume_inventory import read_inventory
     from decube.model.timestamps import rfc3339
 
@@ -105,7 +105,7 @@ def move(
         decube volumes move --from worker-1 --dry-run
     """
     from decube.backups.types import MoveRequest
-    from decube.cli.backups import moves
+    from decube.cli.orchestrator.operations import moves
 
     request = MoveRequest(
         volume="", node=to, keeps_source=keep_source, ignores_budgets=ignore_budgets
@@ -147,7 +147,7 @@ def recover(
         decube volumes recover --from worker-1 --yes
     """
     from decube.backups.types import MoveRequest
-    from decube.cli.backups import moves
+    from decube.cli.orchestrator.operations import moves
 
     request = MoveRequest(volume="", node=to, from_backup=True, backup=backup)
     claims = cluster.run(lambda session: moves.select_claims(session, claim, from_))

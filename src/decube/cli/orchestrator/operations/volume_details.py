@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from decube.backups.types import Backup
-from decube.cli.backups import api
+from decube.cli.orchestrator.operations import api
 from decube.cli.orchestrator.options import Session
 from decube.kit.errors import DecubeError
 from decube.kit.tasks import for_each_concurrently

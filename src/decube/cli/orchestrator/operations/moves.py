@@ -9,7 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from decube.backups.types import AnyOperation, Move, MoveRequest
-from decube.cli.backups import api
+from decube.cli.orchestrator.operations import api
 from decube.cli.orchestrator.options import Session
 from decube.cli.orchestrator.volume_inventory import read_inventory
 from decube.cli.terminal.errors import report

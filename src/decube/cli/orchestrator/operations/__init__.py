@@ -1,0 +1,1 @@
+"""The leader's operations on volumes: requests for backups, restores and moves."""
