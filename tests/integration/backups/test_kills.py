@@ -93,6 +93,7 @@ class Trial:
         ended: dict[str, Any] = backups.run("show", started)
         self.durations_s.setdefault(action, time.monotonic() - began_s)
         if is_hit:
+            sys.stderr.write(f"{action}, {victim} killed: {ended['errors']}\n")
             self.outcomes[f"{action}, {victim} killed: {ended['phase']}"] += 1
         return ended
 
