@@ -152,7 +152,7 @@ def test_a_full_target_stops_no_pod(db: Writer) -> None:
 def test_no_kill_loses_a_write(db: Writer) -> None:
     cluster, chance = db.cluster, Random(1)  # noqa: S311 - not for secrets
     (db.files() / "large").write_bytes(content := os.urandom(30 << 20))
-    for step in ("copying to", "stopping", "copying the last", "starting"):
+    for step in ("copying to", "stopping", "copying the last", "switching", "starting"):
         for victim in (*db.agents(), cluster):
             move = db.succeed(*MOVE, "--no-wait", "-o", "name").strip()
             while (current := db.backups.run("show", move))["phase"] in ("Pending", "Running"):

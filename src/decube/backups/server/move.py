@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 
     from decube.backups.server.context import BackupContext
     from decube.backups.server.nodes import ProgressByClaim
-    from decube.backups.types import Move, MovedVolume
+    from decube.backups.types import Move, MovedVolume, Operation
     from decube.client.kubernetes.client import KubernetesClient
     from decube.kube.api import PersistentVolume, PersistentVolumeClaim, Pod
 
@@ -90,11 +90,17 @@ class _Attempt:
         return await self._finish()
 
     async def _clean_up(self) -> None:
-        is_own = lambda mark: mark.startswith(f"{self._move.id}/")  # noqa: E731 - one use
-        await clean_up(self._api, self._namespace, is_own)
+        """Spare later attempts: a deposed leader must not disturb its successor."""
+        marks = {f"{self._move.id}/{attempt}" for attempt in range(1, self._move.attempts + 1)}
+        await clean_up(self._api, self._namespace, marks.__contains__)
 
     async def _report(self, step: str) -> None:
-        self._move = await self._context.records.update(self._move, step=step)
+        """Raise if the move was cancelled, or another leader has taken it over."""
+
+        def is_own(row: Operation) -> bool:
+            return row.is_active and row.attempts == self._move.attempts
+
+        self._move = await self._context.records.update(self._move, is_own, step=step)
 
     async def _has_switched(self, volume: MovedVolume) -> bool:
         claim = await self._api.get(PERSISTENT_VOLUME_CLAIMS, self._namespace, volume.name)
@@ -168,6 +174,8 @@ class _Attempt:
             metadata = {"annotations": {SELECTED_NODE: self._move.target}}
             return {"metadata": metadata, "spec": {"volumeName": self._copies[volume]}}
 
+        # A successor may have discarded the copies before this attempt has set its fences.
+        await self._report("switching the claims")
         present = {"metadata": {"annotations": {STATE: str(VolumeDirectoryState.PRESENT)}}}
         for volume, name in self._copies.items():
             if not volume.starts_empty:

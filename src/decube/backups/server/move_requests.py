@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from decube.backups.server.service import BackupService, Scope
     from decube.backups.types import MoveRequest, OperationList
     from decube.client.kubernetes.client import KubernetesClient
+    from decube.kube.api import Pod
 
 
 async def request_move(service: BackupService, scope: Scope, request: MoveRequest) -> Move:
@@ -28,8 +29,7 @@ async def request_move(service: BackupService, scope: Scope, request: MoveReques
         state = await _read_state(api, scope.namespace)
     plan, backup = plan_move(state, request), None
     for other in await context.records.operations(scope.namespace):
-        is_running = isinstance(other, Move) and other.is_active
-        if isinstance(other, Move) and is_running and other.claims & plan.volumes.keys():
+        if isinstance(other, Move) and other.is_active and other.claims & plan.volumes.keys():
             raise Conflict(
                 f"the move {other.id} has not ended: see `decube backups show {other.id}`"
             )
@@ -45,13 +45,18 @@ async def request_move(service: BackupService, scope: Scope, request: MoveReques
             MovedVolume(claim, uid_of(state.claims[claim]), name_of(volume), saved.get(claim))
             for claim, volume in plan.volumes.items()
         ),
-        pods=tuple(name_of(pod) for pod in plan.pods if controller_of(pod)),
+        pods=tuple(map(name_of, filter(_is_replaced, plan.pods))),
         backup=backup.id if backup else "",
         backup_at=backup.created_at if backup else None,
     )
     if not request.is_dry_run:
         await context.records.create(move)
     return move
+
+
+def _is_replaced(pod: Pod) -> bool:
+    """Return whether a move can wait for a pod's replacement. A Job may end instead."""
+    return (owner := controller_of(pod)) is not None and owner["kind"] != "Job"
 
 
 async def _read_state(api: KubernetesClient, namespace: str) -> ClusterState:
