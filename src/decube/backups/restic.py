@@ -100,6 +100,8 @@ class Restic(NamedTuple):
             "RESTIC_PASSWORD": self.access.password,
             "RESTIC_KEY_HINT": self.access.key_id,
             "RESTIC_PROGRESS_FPS": "1",
+            # Go's default. restic's own 50 saves some memory, but collects twice as often.
+            "GOGC": "100",
             # Large bodies take less CPU time in HTTP/1.1.
             "GODEBUG": "http2client=0",
         }

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.integration.backups.test_volumes import describe, fill
+from tests.support.cli import Cli
 from tests.support.nodes.machines import cluster_of_machines, cut_power, deployment, restore_power
 from tests.support.orchestrator.backups import restic_on_path
 from tests.support.orchestrator.moves import Writer
@@ -83,6 +84,11 @@ def test_drain_moves_volumes_on_request(db: Writer) -> None:
     db.succeed("drain", source, "--undo")
     assert "--move-volumes" in db.decube("drain", target).stderr
     db.succeed("drain", target, "--undo")
+    db.assert_nothing_is_lost()
+    drain = ("drain", target, "--kubeconfig", str(db.cluster.kubeconfig))
+    code, shown = Cli({}).on_a_terminal(*drain, typed="y\n", after="[y/N]")
+    db.succeed("drain", target, "--undo")
+    assert (code, f"from {target} to {source}" in shown) == (0, True), shown
     db.assert_nothing_is_lost()
 
 
