@@ -40,6 +40,9 @@ class Trial:
 
     def __init__(self, app: Application) -> None:
         self.app, self.cluster, self.agent = app, app.cluster, app.cluster.agents[0]
+        self.copy = Application(app.cluster, "copy")
+        """A failed restore leaves a waiting claim, which would make each later backup partial."""
+        self.cluster.kubectl("create", "namespace", "copy")
         self.chance = Random(SEED)  # noqa: S311 - not for secrets
         self.expected: dict[str, Digests] = {}
         self.outcomes = Counter[str]()
@@ -61,11 +64,10 @@ class Trial:
         if before is None or self.chance.random() < 0.5:
             self._claims, before = self._claims + 1, None
         target = ("--volume", "data", "--to-volume", f"copy-{self._claims}", "--overwrite", "--yes")
-        ended = self._run(victim, "restore", backup, *target)
+        ended = self._run(victim, "restore", backup, "--to-namespace", "copy", *target)
         if ended["phase"] == "Succeeded":
             assert self._restored_files() == self.expected[backup]
         else:
-            assert victim, ended
             assert self._restored_files() in (before, self.expected[backup])
 
     def complete_backups(self) -> list[str]:
@@ -76,9 +78,9 @@ class Trial:
     def _restored_files(self) -> Digests | None:
         """Return what a pod would get, None if it could not start."""
         name = f"copy-{self._claims}"
-        if not self.app.kubectl("get", "pvc", name, "--ignore-not-found"):
+        if not self.copy.kubectl("get", "pvc", name, "--ignore-not-found"):
             return None
-        files = self.app.files(name)
+        files = self.copy.files(name)
         has_volume = self.app.kubectl("get", "pv", files.name, "--ignore-not-found")
         return digests(files) if has_volume else None
 
@@ -92,6 +94,7 @@ class Trial:
         wait_until(lambda: backups.run("show", started)["finished_at"], f"the end of {action}", 300)
         ended: dict[str, Any] = backups.run("show", started)
         self.durations_s.setdefault(action, time.monotonic() - began_s)
+        assert ended["phase"] == "Succeeded" or (is_hit and victim != "server"), ended
         if is_hit:
             sys.stderr.write(f"{action}, {victim} killed: {ended['errors']}\n")
             self.outcomes[f"{action}, {victim} killed: {ended['phase']}"] += 1

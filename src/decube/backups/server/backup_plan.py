@@ -113,7 +113,10 @@ def _without_files_to_save(
     # Anybody can name any volume in a claim. Only the volume's reference proves that it is bound.
     if volume is None or owner != uid_of(claim):
         if claim["spec"].get("volumeName"):
-            return Volume(name=name, state="Failed", message="it is not bound to its volume")
+            message = "it is not bound to its volume"
+            if names.RESTORE in annotations_of(claim):
+                message += ": repeat its restore, or delete the claim"
+            return Volume(name=name, state="Failed", message=message)
         return Volume(name=name, state="Empty")
     if not is_local_path_volume(volume):
         kind = next((source for source in _SOURCES if source in volume["spec"]), "other")
