@@ -189,7 +189,9 @@ def test_a_lost_node_s_volumes_come_back(db: Writer) -> None:
         assert "volumes recover" in db.fail(*MOVE)
         db.kubectl("delete", "pod", "db-0", "--wait=false")  # as its eviction does later
         assert recover in db.decube("why", "statefulset/db").stdout
-        assert recover in " ".join(db.backups.cli("doctor", *doctor).stdout.split())
+        assert db.cluster.network is not None
+        with db.cluster.network.entered():  # The REST port is on its loopback address.
+            assert recover in " ".join(Cli({})("doctor", *doctor).stdout.split())
         assert "--yes" in db.fail("volumes", "recover", "data-db-0")
         output = db.succeed("volumes", "recover", "--from", name, "--yes")
         assert f" old, from the backup {backup}" in output
