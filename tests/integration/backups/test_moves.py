@@ -178,7 +178,12 @@ def test_no_kill_loses_a_write(db: Writer) -> None:
 def test_a_lost_node_s_volumes_come_back(db: Writer) -> None:
     lost, old = db.agents()[0], db.files()
     name, recover = lost.directory.name, f"decube volumes recover --from {lost.directory.name}"
-    doctor = ("--address", db.cluster.rest_address)
+    doctor = (
+        "--data-dir",
+        str(db.cluster.directory / "data"),
+        "--address",
+        db.cluster.rest_address,
+    )
     (old / "saved").touch()
     backup = db.backups.run("create")["id"]
     assert all(volume["last_backup"] for volume in listed(db))
