@@ -175,12 +175,14 @@ def test_all_machines_reboot_within_budgets_and_after_their_jobs(cluster: Cluste
         before = [machine.run(BOOT_ID) for machine in cluster.machines]
         for _ in range(10):
             first.run("decube jobs run slow")
-        done = second.attempt("decube nodes reboot --all --yes", timeout_s=2400)
-        print(done.stdout, done.stderr)  # noqa: T201 - the progress explains a failure
-        assert "this machine, m2, goes last" in done.stdout
-        assert "jobs still run on its executor" in done.stdout
-        wait_until(lambda: "m2" in booted, "the machine of the command has booted")
+        # In the background: a shutdown would stop `nsenter`, and then wait for it.
+        second.run("setsid --fork decube nodes reboot --all --yes > /root/log 2>&1 < /dev/null")
+        wait_for(second, "cat /root/log", "[0/5]")
+        wait_until(lambda: "m2" in booted, "the machine of the command has rebooted", 2400)
         plan = cluster.run_plan("decube nodes reboot --resume")
+    log = second.run("cat /root/log")
+    assert "this machine, m2, goes last" in log
+    assert "jobs still run on its executor" in log
     assert (states(plan), booted) == (["done"] * 5, ["m1", "m3", "m4", "m5", "m2"])
     assert {machine.run(BOOT_ID) for machine in cluster.machines}.isdisjoint(before)
     assert cluster.cordoned() == ["m4"]
