@@ -253,6 +253,8 @@ OTHERWISE_TESTED = (
     "access apply",
     "jobs approve",
     "jobs reject",
+    # They need the orchestrator; test_matrix.py has their routes.
+    *("keyring status", "keyring rotate", "keyring finish"),
     # After a denial, these use the etcd port.
     *("kv get", "kv del", "kv compact", "kv alarm list", "kv alarm disarm"),
 )

@@ -10,6 +10,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from tests.support.nodes.agent import Agent, Cluster, cluster_of_one
 from tests.support.nodes.containerd import IMAGE, private_containerd
+from tests.support.alerts import add_mail_receiver, inbox, run
+from tests.support.nodes.agent import Cluster, cluster_of_one
+from tests.support.nodes.containerd import IMAGE
 from tests.support.orchestrator.backups import Backups, restic_on_path
 from tests.support.tools import require
 from tests.support.waiting import wait_until
@@ -238,3 +241,22 @@ def test_a_bucket_is_a_location(tmp_path: Path) -> None:
             agent.stop()
         kinds = {key.split("/")[4] for key in bucket.object_keys() if "/backups/" in key}
         assert kinds <= {"config", "keys", "index"}
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_backups_and_receivers_of_alerts_stay_readable_after_all_keys_are_replaced(
+    tmp_path: Path,
+) -> None:
+    with restic_on_path(tmp_path), cluster_of_one(tmp_path) as own, inbox() as mail:
+        app = Application(own, "shop").start()
+        (app.files() / "file").write_text("before")
+        app.backups.run("create")
+        add_mail_receiver(own, mail)
+
+        run(own, "keyring", "rotate", "--all", "--ignore", "users")
+
+        mail.mails.clear()
+        run(own, "alerts", "test")
+        assert mail.mails
+        app.backups.run("restore", "--to-namespace", "copy")
+        assert (Application(own, "copy").files() / "file").read_text() == "before"
+        assert app.backups.run("create")["phase"] == "Succeeded"

@@ -24,12 +24,15 @@ from tools.servers import DECUBE
 from decube.agent.bootstrap import join_cluster
 from decube.apiserver.identity.cluster import derive_cluster_ca
 from decube.apiserver.identity.token_key import derive_token_signing_key
+from decube.cli.server_selection import read_secured_server
 from decube.client.kubernetes.kubeconfig import read_client_certificate, read_cluster
 from decube.client.servers import split_cas
 from decube.kit.clock import SystemClock
 from decube.kit.crypto.ca import LeafRequest, Validity, issue_certificate
 from decube.kit.crypto.pem import load_pem_pair
 from decube.kit.errors import Denied
+from decube.kube.service_accounts import TOKEN_SECRET_TYPE
+from decube.model import https
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -58,6 +61,8 @@ class Server(Cluster):
 
     def begin(self) -> None:
         self.start()
+        # Until then, commands would not find it.
+        wait_until(lambda: read_secured_server(self.data) is not None, "it is ready", WAIT_S_MAX)
         wait_until(lambda: self.cli("health").returncode == 0, "it is healthy", WAIT_S_MAX)
 
     def decube(self, *arguments: str) -> str:
@@ -260,3 +265,48 @@ def test_secrets_are_encrypted_anew_also_after_an_older_snapshot_is_restored(
         server.decube("snapshots", "restore", snapshot, "--yes")
         assert server.call("GET", f"{SECRETS}/a")["data"] == {"k": "dg=="}
         wait_until(lambda: key_of_secret() == new, "the restored Secret has the new key")
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_a_login_private_names_and_token_secrets_follow(tmp_path: Path) -> None:
+    with Server(tmp_path) as server:
+        server.begin()
+        create = ("access", "tokens", "create", "ada", "--group", "system:masters", "-o", "json")
+        token = json.loads(server.decube(*create))["token"]
+        ada = InnerCli({"XDG_CONFIG_HOME": str(tmp_path / "ada"), "KUBECONFIG": ""})
+        address, pin = f"https://{server.rest_address}", server.key("ca")["id"]
+        login = ada("login", "--address", address, "--ca-fingerprint", pin, "--token", token)
+        assert login.returncode == 0, login.stderr
+        assert ada("get", "nodes").returncode == 0
+        annotations = {"kubernetes.io/service-account.name": "default"}
+        legacy = {"name": "legacy", "annotations": annotations}
+        server.call("POST", SECRETS, {"metadata": legacy, "type": TOKEN_SECRET_TYPE})
+        site = {"name": "site", "annotations": {https.ISSUER_KEY: https.CLUSTER_CA}}
+        backend = {"service": {"name": "web", "port": {"number": 80}}}
+        spec = {"tls": [{"hosts": ["a.internal"], "secretName": "site"}], "defaultBackend": backend}
+        spec["rules"] = [{"host": "a.internal"}]
+        ingresses = "/apis/networking.k8s.io/v1/namespaces/default/ingresses"
+        server.call("POST", ingresses, {"metadata": site, "spec": spec})
+
+        def values() -> dict[str, bytes]:
+            return {
+                f"{item['metadata']['name']}/{key}": base64.b64decode(value)
+                for item in server.call("GET", SECRETS)["items"]
+                for key, value in item.get("data", {}).items()
+            }
+
+        wait_until(lambda: values().keys() >= {"legacy/token", "site/ca.crt"}, "both are filled")
+        old_token = values()["legacy/token"].decode()
+        server.decube("keyring", "rotate", "ca", "ingress-ca", "tokens", "--no-wait")
+        server.wait_for_dependents("ca", "users/ada at 127.0.0.1")
+        server.wait_for_dependents("ingress-ca", "users/browsers and devices")
+        assert ada("get", "nodes").returncode == 0
+        server.decube("keyring", "finish", "--ignore", "users")
+
+        assert ada("get", "nodes").returncode == 0
+        new = [server.key("ingress-ca")["id"]]
+        wait_until(lambda: list(split_cas(values()["site/ca.crt"])) == new, "it has the new CA")
+        for sent, status in ((old_token, 401), (values()["legacy/token"].decode(), 200)):
+            with server.client(token=sent) as client:
+                assert client.get("/api").status_code == status
