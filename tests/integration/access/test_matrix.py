@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 Mode = Literal["open", "guarded", "access control"]
 SOURCE: Final = Path(decube.__file__).parent
-OF_ORCHESTRATOR: Final = (KUBERNETES, "/healthz", "/api/v1/nodes")
+OF_ORCHESTRATOR: Final = ("/api/v1/keyring", KUBERNETES, "/healthz", "/api/v1/nodes")
 PROCTOR: Final = {"DECUBE_JOBS_PROCTOR_API": "true"}
 BODIES: Final = {
     "POST /decube/v1/node-certificates": b'{"node": "other", "request": ""}',

@@ -8,11 +8,9 @@ import subprocess
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from tests.support.alerts import add_mail_receiver, inbox, run
 from tests.support.nodes.agent import Agent, Cluster, cluster_of_one
 from tests.support.nodes.containerd import IMAGE, private_containerd
-from tests.support.alerts import add_mail_receiver, inbox, run
-from tests.support.nodes.agent import Cluster, cluster_of_one
-from tests.support.nodes.containerd import IMAGE
 from tests.support.orchestrator.backups import Backups, restic_on_path
 from tests.support.tools import require
 from tests.support.waiting import wait_until
@@ -241,6 +239,8 @@ def test_a_bucket_is_a_location(tmp_path: Path) -> None:
             agent.stop()
         kinds = {key.split("/")[4] for key in bucket.object_keys() if "/backups/" in key}
         assert kinds <= {"config", "keys", "index"}
+
+
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_backups_and_receivers_of_alerts_stay_readable_after_all_keys_are_replaced(

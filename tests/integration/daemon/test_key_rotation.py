@@ -218,6 +218,8 @@ def test_the_holder_of_a_leaked_key_gains_nothing_from_its_replacement(tmp_path:
 
             server.kill()
             server.begin()
+            # A restart used to forget the token's holder, and ended its rotation.
+            server.wait_for_dependents("tokens", user)
             assert [client.get("/api").status_code for client in (node, ada, account)] == [200] * 3
             with server.client(leaked_certificate("eve")) as eve:
                 assert "is being replaced" in eve.get("/api").json()["message"]

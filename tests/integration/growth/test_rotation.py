@@ -48,6 +48,13 @@ def test_all_keys_are_replaced_although_a_server_fails(tmp_path: Path) -> None:
             wait_until(lambda: phases(last).get("etcd-ca") == "done", "etcd has a new CA", 600)
             wait_until(lambda: phases(last).get("ca") == "trust", "both CAs are trusted", 120)
             first.cut_power()
+            # These machines have joined with tokens for executors, but run none.
+            wait_until(
+                lambda: "executors/m2: is down" in last.run("keyring", "status")[1],
+                "it is named",
+                120,
+            )
+            assert last.run("keyring", "finish", "--ignore", "executors", "--no-wait")[0] == 0
             wait_until(lambda: set(phases(last).values()) == {"done"}, "the others finish", 300)
             first.start()
             cluster.wait_for_members(*servers)

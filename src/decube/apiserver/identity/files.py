@@ -5,7 +5,7 @@
     kubernetes/etcd-ca.crt    the CA of the etcd port's clients, if that port uses these files
     kubernetes/admin.*        a certificate of that CA for the owner, and its key
     kubernetes/kubeconfig     cluster-admin credentials, for the owner of the directory
-    kubernetes/clients.json   the client certificates that this server has seen
+    kubernetes/clients.json   digests of the credentials that this server has seen
 
 Servers with the same secret have the same CA, so clients can use any of them.
 """

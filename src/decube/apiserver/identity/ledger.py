@@ -9,8 +9,8 @@ still accept it. So in that time an old credential counts only if some server ha
     other token of the old key               may read, but no Secrets: its pod may have been idle
     certificate of a replaced CA             rejected, also on a connection from before
 
-Certificates are also kept in a file, because they outlive a server's process by months. The uses
-tell a rotation who still depends on the old key.
+The uses tell a rotation who still depends on the old key, so they are also kept in a file. A new
+certificate is saved at once, a token only during a rotation and each hour.
 """
 
 from __future__ import annotations
@@ -138,18 +138,14 @@ class CredentialLedger:
         return frozenset(key for key, use in self.uses.items() if use.issuer in names)
 
     def load(self, file: Path) -> None:
-        """Read the saved certificates. Without them, a rotation only rejects more."""
+        """Read the saved uses, if there are any."""
         with suppress(OSError, ValueError):
             self.uses |= msgspec.json.decode(file.read_bytes(), type=dict[str, CredentialUse])
 
     def save(self, file: Path) -> None:
-        """Write the certificates that have not expired. May run in a thread. Raises `OSError`."""
+        """Write the uses that have not expired. May run in a thread. Raises `OSError`."""
         now_s, self.has_unsaved_certificates = self._clock.unix_s(), False
-        kept = {
-            key: use
-            for key, use in self.uses.copy().items()
-            if use.kind == "certificate" and use.expires_s > now_s
-        }
+        kept = {key: use for key, use in self.uses.copy().items() if not 0 < use.expires_s < now_s}
         replace_file(file, msgspec.json.encode(kept))
 
     def _is_outgoing(self, key_id: str) -> bool:

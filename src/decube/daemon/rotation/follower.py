@@ -52,6 +52,7 @@ class RotationFollower:
         self._context = context
         self._ledger = context.control_plane.ledger
         self._error = ""
+        self._saved_count = 0
         self._started_s = self._saved_s = self._certified_s = _CLOCK.monotonic_s()
         self._reported: tuple[object, float] = (None, -math.inf)
 
@@ -92,10 +93,12 @@ class RotationFollower:
             self._certified_s = _CLOCK.monotonic_s()
 
     async def _save_ledger(self) -> None:
-        now_s = _CLOCK.monotonic_s()
+        now_s, count = _CLOCK.monotonic_s(), len(self._ledger.uses)
         is_old = now_s - self._saved_s > _SAVE_AGE_S_MAX and self._ledger.uses
-        if self._ledger.has_unsaved_certificates or is_old:
-            self._saved_s = now_s
+        # Or a restart would end the wait for the holders of old tokens.
+        has_new_uses = self._context.running_rotations() and count != self._saved_count
+        if self._ledger.has_unsaved_certificates or is_old or has_new_uses:
+            self._saved_s, self._saved_count = now_s, count
             await asyncio.to_thread(self._ledger.save, self._context.files.clients)
 
     async def share_known_credentials(self) -> None:
