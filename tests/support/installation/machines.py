@@ -93,11 +93,12 @@ class Machine:
         """
         init = Path(f"/proc/{self._init}")
         assert (init / "comm").read_text() == "systemd\n"
+        pid = f"$(systemctl show --value --property=MainPID {unit})"
         for kind in ("pid", "mnt", "net", "ipc"):
             own = str((init / "ns" / kind).readlink())
             assert own != str(Path("/proc/self/ns", kind).readlink())
-            pid = f"$(systemctl show --value --property=MainPID {unit})"
-            assert self.run(f"readlink /proc/{pid}/ns/{kind}").strip() == own
+            script = f"until readlink /proc/{pid}/ns/{kind}; do sleep 0.2; done"  # It may restart.
+            assert self.run(script, timeout_s=60).strip() == own
         # The sockets of systemd and D-Bus are in /run.
         assert self.path("/run").stat().st_dev != Path("/run").stat().st_dev
         assert self.run("systemd-detect-virt --container; touch /run/own").strip() != "none"
