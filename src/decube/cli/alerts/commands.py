@@ -8,7 +8,7 @@ from cyclopts import App, Parameter
 from decube.cli.alerts import receivers, silences
 from decube.cli.options import ObjectOutput, Server
 from decube.cli.terminal.errors import report
-from decube.cli.terminal.output import print_line, print_list
+from decube.cli.terminal.output import print_line, print_list, print_object
 from decube.cli.terminal.table import Columns, print_table
 from decube.client.routes import ALERT_RECEIVERS, ALERT_SERVERS, ALERTS
 from decube.kit.errors import Invalid, NotFound
@@ -50,7 +50,7 @@ def list_alerts(
 
 
 @app.command(name="test")
-def send_tests(*names: str, server: Server = Server()) -> None:
+def send_tests(*names: str, server: Server = Server(), output: ObjectOutput = "table") -> None:
     """Send a test message to some receivers, or to all.
 
     For example:
@@ -63,12 +63,16 @@ def send_tests(*names: str, server: Server = Server()) -> None:
     if not (names := names or tuple(receiver["name"] for receiver in listed)):
         raise NotFound("there is no receiver", hint=_FIRST_STEP)
     failures: list[Invalid] = []
+    tested = []
     for name in names:
         try:
-            receiver = client.call("POST", f"{receivers.path_of(name)}/test")
-            print_line(f"receiver/{name}: a test was sent to {receiver['target']}")
+            tested.append(client.call("POST", f"{receivers.path_of(name)}/test"))
+            if output == "table":
+                print_line(f"receiver/{name}: a test was sent to {tested[-1]['target']}")
         except Invalid as error:
             failures.append(error)
+    if output != "table":
+        print_list("receivers", tested, output)
     for failure in failures[:-1]:
         report(f"error: {failure.message}")
     if failures:
@@ -76,7 +80,7 @@ def send_tests(*names: str, server: Server = Server()) -> None:
 
 
 @app.command
-def forget(name: str, /, *, server: Server = Server()) -> None:
+def forget(name: str, /, *, server: Server = Server(), output: ObjectOutput = "table") -> None:
     """Resolve the alerts of a server that is gone for good. Exit code 3 if it is unknown.
 
     For example:
@@ -85,7 +89,10 @@ def forget(name: str, /, *, server: Server = Server()) -> None:
     """
     if not server.client().call("DELETE", f"{ALERT_SERVERS}/{quote(name, safe='')}")["deleted"]:
         raise NotFound(f"no server with the name {name} has reported")
-    print_line(f"server/{name} forgotten")
+    if output != "table":
+        print_object({"deleted": [name]}, output)
+    else:
+        print_line(f"server/{name} forgotten")
 
 
 def _row_of(alert: dict[str, Any]) -> list[str]:

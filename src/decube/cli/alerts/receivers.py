@@ -149,7 +149,7 @@ def list_receivers(*, server: Server = Server(), output: ObjectOutput = "table")
 
 
 @app.command
-def remove(name: str, /, *, server: Server = Server()) -> None:
+def remove(name: str, /, *, server: Server = Server(), output: ObjectOutput = "table") -> None:
     """Remove a receiver. Exit code 3 if it does not exist.
 
     For example:
@@ -158,7 +158,10 @@ def remove(name: str, /, *, server: Server = Server()) -> None:
     """
     if not server.client().call("DELETE", path_of(name))["deleted"]:
         raise NotFound(f"the receiver {name} does not exist")
-    print_line(f"receiver/{name} removed")
+    if output != "table":
+        print_object({"deleted": [name]}, output)
+    else:
+        print_line(f"receiver/{name} removed")
 
 
 def _read_secret(file: Path | None, title: str) -> str:

@@ -93,7 +93,13 @@ def list_silences(*, server: Server = Server(), output: ObjectOutput = "table") 
 
 
 @app.command
-def remove(silence: Annotated[str, Parameter(name="ID")], /, *, server: Server = Server()) -> None:
+def remove(
+    silence: Annotated[str, Parameter(name="ID")],
+    /,
+    *,
+    server: Server = Server(),
+    output: ObjectOutput = "table",
+) -> None:
     """End a silence. Exit code 3 if it does not exist.
 
     For example:
@@ -103,4 +109,7 @@ def remove(silence: Annotated[str, Parameter(name="ID")], /, *, server: Server =
     silence = silence.removeprefix("silence/")
     if not server.client().call("DELETE", f"{ALERT_SILENCES}/{quote(silence, safe='')}")["deleted"]:
         raise NotFound(f"the silence {silence} does not exist")
-    print_line(f"silence/{silence} removed")
+    if output != "table":
+        print_object({"deleted": [silence]}, output)
+    else:
+        print_line(f"silence/{silence} removed")
