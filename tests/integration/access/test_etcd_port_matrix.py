@@ -47,6 +47,7 @@ if TYPE_CHECKING:
 
 PREFIXES: Final = {
     "access": "guarded",
+    "alerts": "guarded",
     "cluster": "guarded",
     "envtest": "guarded",
     "executors": "commands",
@@ -66,6 +67,7 @@ PREFIXES: Final = {
     "lease-names": "open",
     "leases": "open",
     "locks": "open",
+    "machine-plan": "guarded",
     "migration": "open",
     "migration-revision": "open",
     "notification-failures": "guarded",
