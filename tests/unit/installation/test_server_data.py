@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from decube.installation.credentials import Credentials
+from decube.installation.credentials import Credentials, Invitation
 from decube.installation.layout import Installation, Layout
 from decube.installation.plan import _check_membership
 from decube.installation.server_data import Restore, has_store, restore_step
@@ -65,7 +65,8 @@ def test_a_server_cannot_join_during_a_restore(tmp_path: Path) -> None:
     layout = Layout(tmp_path)
     installation = Installation(name="m1", host="10.0.0.1", roles=("server",))
     credentials = Credentials(layout, installation, "server")
-    assert not list(_check_membership(credentials, "a cluster"))
+    invitation = Invitation("10.0.0.2:6443", f"{'a' * 6}.{'b' * 32}.{'c' * 64}")
+    assert not list(_check_membership(credentials, invitation))
     write_store(layout.server_data / "restored")
-    [finding] = _check_membership(credentials, "a cluster")
+    [finding] = _check_membership(credentials, invitation)
     assert "the data of another cluster" in str(finding)
