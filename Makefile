@@ -237,7 +237,7 @@ kubernetes: | $(UV) $(OWN_PYTHON)
 
 # The disk of a blank machine, on which tests install DeCube.
 debian-root:
-	@test -d tools/peers/bin/debian-root || { \
+	@test -d tools/peers/bin/debian-root || { mkdir -p tools/peers/bin; \
 	  debootstrap --variant=minbase --include=systemd,dbus bookworm tools/peers/bin/debian-root.new \
 	    >/dev/null 2>&1 && mv tools/peers/bin/debian-root{.new,}; } || \
 	  echo "debian-root: it needs debootstrap and root, so tests of installations will be skipped"
