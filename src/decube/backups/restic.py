@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import msgspec
 
 from decube.backups.types import REPOSITORY_PATH
-from decube.kit.errors import DecubeError, Unimplemented, system_reason
+from decube.kit.errors import Internal, Unimplemented, system_reason
 from decube.kit.process.subprocesses import parent_death_signal
 from decube.kit.tasks import run_all
 
@@ -36,7 +36,7 @@ _OPTIONS: Final = ("--json", "--cleanup-cache", "--pack-size=8", "--option=rest.
 """An upload must end within the minute that the Kubernetes port gives a request."""
 
 
-class ResticFailed(DecubeError):
+class ResticFailed(Internal):
     """restic has ended with an error, which includes a snapshot that lacks unreadable files."""
 
 
