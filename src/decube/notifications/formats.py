@@ -1,7 +1,7 @@
 """Builds mails and chat messages. No I/O.
 
-User-controlled strings are escaped: they cannot inject a mail header, mention a channel, or become
-a link.
+User-controlled strings are escaped: they cannot inject a mail header, mention a channel, or hide
+the target of a link.
 """
 
 from __future__ import annotations
@@ -24,6 +24,8 @@ _SLACK_ESCAPES: Final = str.maketrans(
     # Slack's own characters, and a mark that keeps compatible servers from mentioning somebody.
     {"&": "&amp;", "<": "&lt;", ">": "&gt;", "@": "@\N{ZERO WIDTH SPACE}"}
 )
+_MARKDOWN_LINK: Final = re.compile(r"\](?=[(:])")
+"""Mattermost renders Markdown in spite of `mrkdwn`."""
 
 
 class Text(NamedTuple):
@@ -35,7 +37,8 @@ class Text(NamedTuple):
 
 def chat_body(text: Text) -> bytes:
     """Return the JSON body for an incoming webhook of Slack, Mattermost and compatibles."""
-    return msgspec.json.encode({"text": "\n".join(text).translate(_SLACK_ESCAPES), "mrkdwn": False})
+    escaped = _MARKDOWN_LINK.sub("]\N{ZERO WIDTH SPACE}", "\n".join(text).translate(_SLACK_ESCAPES))
+    return msgspec.json.encode({"text": escaped, "mrkdwn": False})
 
 
 def build_mail(
@@ -45,7 +48,8 @@ def build_mail(
     mail = EmailMessage(_MAIL_POLICY)
     mail["Date"] = format_datetime(date)
     mail["Message-ID"] = mail_id(message_id, sender)
-    mail["Subject"] = in_one_line(text.title)
+    # The library decodes what looks like an encoded word of RFC 2047, also to a line break.
+    mail["Subject"] = in_one_line(text.title).replace("=?", "= ?")
     mail["From"] = sender
     mail["To"] = receiver
     mail["Auto-Submitted"] = "auto-generated"
