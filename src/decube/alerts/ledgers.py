@@ -2,6 +2,7 @@
 
 The file has its blocks from the start and is overwritten in place, which needs no free space. It
 counts only while the store has no later version, so a former leader never undoes its successor.
+A write can take effect although it has failed, so a server recognizes its own version.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ class LocalLedger:
     """A ledger in a file. `open` reads it."""
 
     def __init__(self, file: Path) -> None:
-        self.ledger = Ledger(id=RandomIds().uid())
+        self.ledger = Ledger(id=RandomIds().uid(), writer=RandomIds().uid())
         self._file = file
         self._in_file = b""
         self._lock = asyncio.Lock()
@@ -88,8 +89,13 @@ class SharedLedger(LocalLedger):
         if revision == self._revision:
             return
         self._revision, self._in_store = revision, encode_ledger(stored) if stored else b""
-        if stored and (stored.id != self.ledger.id or stored.version > self.ledger.version):
-            self.ledger = decode_ledger(self._in_store) or stored  # a copy
+        if stored is None:
+            return
+        own = self.ledger
+        if (stored.id, stored.writer, stored.version) == (own.id, own.writer, own.version + 1):
+            own.version += 1  # The store did not confirm that write.
+        elif stored.id != own.id or stored.version > own.version:
+            self.ledger = replace(decode_ledger(self._in_store) or stored, writer=own.writer)
 
     async def save(self) -> bool:
         """Save changes as far as possible. Return False if another server has taken over."""
@@ -98,8 +104,7 @@ class SharedLedger(LocalLedger):
             with suppress(DecubeError, TimeoutError):  # The store's failure is a problem itself.
                 async with asyncio.timeout(STORE_TIMEOUT_S):
                     is_ours = await self._save_in_store()
-            if is_ours:
-                await self._save_file()
+            await self._save_file()
             return is_ours
 
     async def _save_in_store(self) -> bool:

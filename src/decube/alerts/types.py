@@ -185,10 +185,12 @@ class Outbox(msgspec.Struct, kw_only=True):
 class Ledger(msgspec.Struct, kw_only=True):
     """All that outlasts a leader: alerts by the key of their root cause, outboxes by receiver.
 
-    `version` counts the writes to the store, and `sequence` the alerts that have fired.
+    `version` counts the writes to the store, and `sequence` the alerts that have fired. `writer`
+    is a random name of the server that holds this copy, or has stored it.
     """
 
     id: str
+    writer: str = ""
     version: int = 0
     sequence: int = 0
     alerts: dict[str, TrackedAlert] = {}
