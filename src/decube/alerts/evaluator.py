@@ -57,6 +57,7 @@ class AlertEvaluator:
         ttl_s = max(_LEASE_S_MIN, math.ceil(_ROUNDS_PER_LEASE * needs.round_s))
         self._reporter = Reporter(self._name, storage, ttl_s)
         self._local: list[Problem] = []
+        self._is_etcd_full = False
         self._shared = SharedLedger(directory / "alerts.ledger", storage)
         self._own = LocalLedger(directory / "alerts-alone.ledger")
         self._tracker = AlertTracker(self._delay_s, clock)
@@ -130,7 +131,7 @@ class AlertEvaluator:
         rows, ledger = self._rows, self._shared.ledger
         if not self._has_peers:
             rows.reports.clear()  # of the servers whose snapshot was restored here
-        observation = await self._observer.observe(self._local, rows, ledger)
+        observation = await self._observer.observe(self._local, rows, ledger, is_current=is_current)
         self._tracker.update(ledger, observation._replace(is_urgent=is_urgent))
         queue_messages(ledger, rows, self._clock.now())
         if not rows.receivers:
@@ -143,7 +144,7 @@ class AlertEvaluator:
             if receiver.type != "heartbeat"
         ]
         # If no receiver works, only the missing heartbeat can say so.
-        beats = is_current and not (errors and all(errors))
+        beats = is_current and not ((errors or rows.unreadable) and all(errors))
         await self._sender.send(
             rows.receivers.values(), lambda: self._needs.node_info().is_leader, beats=beats
         )
@@ -183,21 +184,20 @@ class AlertEvaluator:
         """Ask an external etcd for its alarm, which a server does not follow otherwise."""
         if self._needs.settings.store.backend != "etcd":
             return []
-        with suppress(DecubeError, TimeoutError):
+        with suppress(DecubeError, TimeoutError):  # The last state stays.
             async with asyncio.timeout(STORE_TIMEOUT_S):
-                if (await self._storage.store.status()).is_full:
-                    problem = Problem(
-                        kind="Store",
-                        resource="keys",
-                        name="quota",
-                        severity="error",
-                        reason="Alarm",
-                        message="the store is full and rejects writes (alarm NOSPACE)",
-                        next_step=ALARM_STEP,
-                        source="store",
-                    )
-                    return [problem]
-        return []
+                self._is_etcd_full = (await self._storage.store.status()).is_full
+        problem = Problem(
+            kind="Store",
+            resource="keys",
+            name="quota",
+            severity="error",
+            reason="Alarm",
+            message="the store is full and rejects writes (alarm NOSPACE)",
+            next_step=ALARM_STEP,
+            source="store",
+        )
+        return [problem] if self._is_etcd_full else []
 
     async def _read(self, *, serializable: bool) -> None:
         self._rows = await self._storage.read(serializable=serializable)

@@ -15,7 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from decube.access.users import OWNER
-from decube.alerts.grouping import FULL_STORE, SERVER_LOST, index_problems
+from decube.alerts.grouping import FULL_STORE, SERVER_LOST, index_problems, is_hidden
 from decube.alerts.storage import ALIVE, SERVERS
 from decube.alerts.tracking import Observation, shorten
 from decube.alerts.types import ServerReport, Sighting
@@ -71,8 +71,13 @@ class Observer:
         """Return what only this server can see."""
         return await _evaluate(self._local)
 
-    async def observe(self, local: Sequence[Problem], rows: Rows, ledger: Ledger) -> Observation:
-        """Return the problems of the whole cluster, as its leader."""
+    async def observe(
+        self, local: Sequence[Problem], rows: Rows, ledger: Ledger, *, is_current: bool = True
+    ) -> Observation:
+        """Return the problems of the whole cluster, as its leader.
+
+        Unless the store `is_current`, reports and caches can be old, so nothing has ended.
+        """
         sightings = [Sighting(problem, self._server) for problem in local]
         sightings += map(Sighting, await _evaluate(self._shared))
         others = {name: report for name, report in rows.reports.items() if name != self._server}
@@ -90,7 +95,11 @@ class Observer:
             for key, tracked in ledger.alerts.items()
             if key not in problems
             and not (alert := tracked.alert).resolved_at
-            and not await self._is_over(alert, failed, silent)
+            and (
+                not is_current
+                or is_hidden(alert.problem, problems)
+                or not await self._is_over(alert, failed, silent)
+            )
         ]
         return Observation(problems, uncertain)
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
+from decube.alerts.grouping import DISK_REASONS
 from decube.alerts.tracking import stable_id
 from decube.alerts.types import Message, Outbox, Told
 
@@ -27,6 +28,8 @@ _SEPARATE_MAX: Final = 3
 _DETAILED_MAX: Final = 10
 _BLOCKING_MAX: Final = timedelta(days=1)
 """A message that a filter rejects forever must not hold back the later ones."""
+_FILLING_MAX: Final = timedelta(days=1)
+"""A disk that fills is one incident. But after this time, nobody remembers its warning."""
 
 
 def queue_messages(ledger: Ledger, rows: Rows, now: datetime) -> None:
@@ -41,6 +44,12 @@ def queue_messages(ledger: Ledger, rows: Rows, now: datetime) -> None:
         outbox.told = {alert_id: told for alert_id, told in outbox.told.items() if alert_id in ids}
         if len(outbox.messages) > 1 and now - outbox.messages[0].created_at > _BLOCKING_MAX:
             del outbox.messages[0]
+        for alert in alerts:
+            is_filling = (
+                alert.problem.reason in DISK_REASONS and now - alert.fired_at < _FILLING_MAX
+            )
+            if is_filling and (told := outbox.told.get(alert.id)):
+                outbox.told[alert.id] = Told(alert.severity, told.thread)
         news = [
             alert
             for alert in alerts
@@ -64,6 +73,8 @@ def _is_news(alert: Alert, receiver: Receiver, outbox: Outbox) -> bool:
 
 
 def _queue(outbox: Outbox, receiver: str, news: list[Alert], now: datetime) -> None:
+    # A clock that was ahead must not use up the future.
+    outbox.spent_until_s = min(outbox.spent_until_s, now.timestamp() + BURST * PERIOD_S)
     spent_until_s = max(outbox.spent_until_s, now.timestamp())
     allowed = int(BURST - (spent_until_s - now.timestamp()) / PERIOD_S)
     room = min(allowed, OUTBOX_MAX - len(outbox.messages), _SEPARATE_MAX)

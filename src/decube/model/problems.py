@@ -14,6 +14,7 @@ MAINTENANCE_FAILED: Final = "MaintenanceFailed"
 EARLIER_LOCATION_FAILED: Final = "EarlierLocationFailed"
 PACKAGE_REPLACED: Final = "PackageReplaced"
 DISK_FULL: Final = "DiskFull"
+MEMORY_LOW: Final = "MemoryLow"
 FULL_STORE_STEP: Final = (
     "delete data, or raise etcd.quota_backend_bytes; `decube manual limits` says when to "
     "compact and to disarm the alarm yourself"

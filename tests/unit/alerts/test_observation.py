@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
+from tests.support.sightings import problem
+
 from decube.access.permissions import Permission
 from decube.alerts.observation import Observer
 from decube.alerts.storage import Rows
 from decube.alerts.tracking import AlertTracker
-from decube.alerts.types import Ledger, ServerReport
+from decube.alerts.types import Ledger, ServerReport, Sighting
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Unavailable
 from decube.model.problems import Problem
@@ -64,3 +67,34 @@ async def test_the_problems_of_a_lost_server_are_unknown_until_it_is_forgotten()
         [*ledger.alerts],
     )
     assert await check(observer, Rows(), ledger) == (set(), [])
+
+
+async def test_nothing_is_resolved_while_the_leader_cannot_read_the_store() -> None:
+    """Some sources return no problems then, or those of an old cache."""
+    observer, ledger = Observer("a", [], 180, ManualClock()), Ledger(id="")
+    AlertTracker(0, ManualClock()).update(
+        ledger, await observer.observe([EXPIRING], Rows(), ledger)
+    )
+    observation = await observer.observe([], Rows(), ledger, is_current=False)
+    assert len(observation.uncertain) == 1
+
+
+@pytest.mark.parametrize(
+    ("hidden", "worse"),
+    [
+        (problem("Node a", "DiskPressure"), problem("Node a", "NodeLost")),
+        (
+            problem("PersistentVolumeClaim shop/db", "NoRecentBackup"),
+            problem("Backup shop/shop", "BackupFailed"),
+        ),
+    ],
+)
+async def test_a_problem_that_a_worse_one_hides_is_not_resolved(
+    hidden: Sighting, worse: Sighting
+) -> None:
+    """A volume without a backup was reported as resolved when its backup failed."""
+    observer, ledger = Observer("a", [], 180, ManualClock()), Ledger(id="")
+    first = await observer.observe([hidden.problem], Rows(), ledger)
+    AlertTracker(0, ManualClock()).update(ledger, first)
+    assert (await observer.observe([worse.problem], Rows(), ledger)).uncertain == [*first.problems]
+    assert not (await observer.observe([], Rows(), ledger)).uncertain

@@ -5,6 +5,9 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
+import pytest
+from tests.support.sightings import problem
+
 from decube.alerts.grouping import index_problems
 from decube.alerts.messages import text_of
 from decube.alerts.routing import BURST, queue_messages
@@ -12,19 +15,9 @@ from decube.alerts.storage import Rows, decode_ledger, encode_ledger
 from decube.alerts.tracking import ALERTS_MAX, AlertTracker, Observation
 from decube.alerts.types import Ledger, Sighting, Silence, SilenceRule, StoredReceiver
 from decube.kit.clock import ManualClock
-from decube.model.problems import Problem
 
 if TYPE_CHECKING:
     from decube.alerts.types import Message
-
-
-def problem(subject: str, reason: str = "Broken", server: str = "", **given: str) -> Sighting:
-    kind, path = subject.split(" ")
-    namespace, _, name = path.rpartition("/")
-    group = "" if kind in ("Node", "Pod", "Deployment", "Service") else None
-    fields: Any = {"severity": "error", "message": "fails", "namespace": namespace, **given}
-    found = Problem(kind=kind, resource="", name=name, group=group, reason=reason, **fields)
-    return Sighting(found, server)
 
 
 NODE = problem("Node a", "NodeLost")
@@ -113,19 +106,64 @@ async def test_a_broken_workload_does_not_hide_the_loss_of_its_node() -> None:
     assert await cluster.check(4, NODE, on_node) == ["Error: Node a"]
 
 
-async def test_a_full_disk_stands_for_its_effects_and_is_sent_again_as_an_error() -> None:
-    cluster = Cluster()
-    pressure = problem("Node a", "DiskPressure", severity="warning")
-    nearly = problem("Server a", "DiskFull", "a", severity="warning")
-    assert await cluster.check(4, nearly, pressure) == ["Warning: Server a"]
+PRESSURE = problem("Node a", "DiskPressure", severity="warning")
+NEARLY_FULL = problem("Server a", "DiskFull", "a", severity="warning")
+FULL = problem("Server a", "DiskFull", "a")
+
+
+@pytest.mark.parametrize("severity", ["warning", "error"])
+async def test_a_filling_disk_is_one_message_with_all_its_effects(severity: str) -> None:
+    """Its node's pressure, the evicted workloads, the warning and the error were one each."""
+    cluster = Cluster(severity=severity)
+    evicted = problem("Deployment shop/web", "Unschedulable", message="1 had untolerated taint")
     effects = (
         problem("Server a", "Unhealthy", "a"),
         problem("Snapshot x", "BackupFailed", "a", message="No space left on device"),
     )
-    assert await cluster.check(5, problem("Server a", "DiskFull", "a"), *effects) == [
-        "Error: Server a"
-    ]
-    assert await cluster.check(4, nearly) == []
+    await cluster.check(5, PRESSURE)
+    await cluster.check(5, NEARLY_FULL, PRESSURE, evicted)
+    await cluster.check(5, FULL, PRESSURE, evicted, *effects)
+    await cluster.clock.advance(2 * 24 * 3600)
+    await cluster.check(5, NEARLY_FULL)
+    await cluster.check(4)
+    assert [(sent.firing, sent.resolved) for sent in cluster.sent] == [(1, 0), (0, 1)]
+
+
+async def test_an_old_warning_about_a_disk_and_other_warnings_are_sent_again_as_errors() -> None:
+    cluster, degraded = Cluster(), problem("Deployment shop/web", severity="warning")
+    assert len(await cluster.check(4, NEARLY_FULL, degraded)) == 2
+    assert await cluster.check(1, NEARLY_FULL, WEB) == ["Error: Deployment shop/web"]
+    await cluster.clock.advance(24 * 3600)
+    assert await cluster.check(1, FULL, WEB) == ["Error: Server a"]
+
+
+async def test_a_damaged_backup_does_not_hide_a_failing_one() -> None:
+    cluster, damaged = Cluster(), problem("Backup shop/shop", "BackupDamaged")
+    assert len(await cluster.check(4, damaged)) == 1
+    failed = problem("Backup shop/shop", "BackupFailed")
+    stuck = problem("Backup shop/shop", "BackupPruneFailed", severity="warning")
+    assert await cluster.check(4, damaged, failed, stuck) == ["Error: Backup shop/shop"]
+
+
+async def test_a_lost_node_stands_for_the_backups_of_its_volumes() -> None:
+    cluster, message = Cluster(), "the agent of node {} is not connected"
+    own = problem("Backup shop/shop", "BackupFailed", message=message.format("a"))
+    other = problem("Backup blog/blog", "BackupFailed", message=message.format("ab"))
+    assert await cluster.check(4, NODE, own, other) == ["Error: Node a", "Error: Backup blog/blog"]
+
+
+async def test_a_broken_location_is_one_message_for_snapshots_and_backups() -> None:
+    failed = problem("Backup shop/shop", "BackupFailed", message="the last backup has failed: x")
+    location = problem("Snapshot location", "LocationUnreadable")
+    assert await Cluster().check(4, location, failed) == ["Error: Snapshot location"]
+
+
+async def test_a_clock_that_was_ahead_does_not_stop_messages() -> None:
+    """The rate limit held all messages back until the wrong time had come."""
+    cluster = Cluster()
+    await cluster.check(1)
+    cluster.ledger.outboxes["ops"].spent_until_s = cluster.clock.unix_s() + 365 * 24 * 3600
+    assert await cluster.check(7, NODE) == ["Error: Node a"]
 
 
 async def test_a_silence_holds_an_alert_back_until_it_ends() -> None:
