@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from decube.config.settings import Settings
     from decube.keyring.service import Keyring
     from decube.serving.node_info import NodeInfo
+    from decube.serving.problem_source import ProblemSource
     from decube.store.protocol import Store
 
 _ROUNDS_PER_DELAY: Final = 18
@@ -22,7 +23,10 @@ _ROUND_S_MAX: Final = 10.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AlertsNeeds:
-    """`is_stopping` returns whether the embedded store has stopped after an IO error."""
+    """`is_stopping` returns whether the embedded store has stopped after an IO error.
+
+    `own_sources` loads the sources that only alerts evaluate. It blocks.
+    """
 
     settings: Settings
     store: Store
@@ -31,6 +35,7 @@ class AlertsNeeds:
     node_info: Callable[[], NodeInfo]
     is_stopping: Callable[[], bool]
     has_access_control: Callable[[], bool]
+    own_sources: Callable[[], list[ProblemSource]]
 
     @property
     def round_s(self) -> float:

@@ -84,7 +84,8 @@ class AlertsPart(Part):
         await asyncio.to_thread(importlib.import_module, "decube.alerts.evaluator")
         from decube.alerts.evaluator import AlertEvaluator  # noqa: PLC0415 - preloaded
 
-        evaluator = AlertEvaluator(self._needs, self._storage, self._sources, self._clock)
+        sources = [*self._sources, *await asyncio.to_thread(self._needs.own_sources)]
+        evaluator = AlertEvaluator(self._needs, self._storage, sources, self._clock)
         self._receiver_problems = evaluator.receiver_problems
         try:
             await evaluator.run()

@@ -83,6 +83,7 @@ if TYPE_CHECKING:
     from decube.daemon.orchestrator import Orchestrator
     from decube.jobs.part import JobsPart
     from decube.keyring.service import Keyring
+    from decube.serving.problem_source import ProblemSource
     from decube.store.election.leadership import LeaderWork
     from decube.store.protocol import Store
     from decube.web.sign_ins import SignIns
@@ -295,6 +296,12 @@ def _create_core_parts(
 def _create_alerts_part(
     node: NodeState, backend: Backend, dependencies: _PartDependencies
 ) -> AlertsPart:
+    def own_sources() -> list[ProblemSource]:
+        from decube.daemon.problems.machine import machine_problem_sources  # noqa: PLC0415 - only with receivers
+
+        store, directory = dependencies.store, dependencies.data_directory
+        return machine_problem_sources(node.settings, node.node_info, store, directory)
+
     needs = AlertsNeeds(
         settings=node.settings,
         store=dependencies.store,
@@ -303,6 +310,7 @@ def _create_alerts_part(
         node_info=node.node_info,
         is_stopping=lambda: bool(backend.store_errors and backend.store_errors()[0]),
         has_access_control=lambda: dependencies.guard.is_on,
+        own_sources=own_sources,
     )
     return AlertsPart(needs)
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+import shutil
 import subprocess
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
+import msgspec
 import pytest
 from tests.support.alerts import (
     QUICK,
@@ -19,12 +22,18 @@ from tests.support.alerts import (
     wait_until_sent,
 )
 from tests.support.node import NodeProcess, QuickEtcd
+from tests.support.orchestrator.backups import Backups, restic_on_path
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 
+from decube.alerts.storage import decode_ledger
+from decube.alerts.types import Outbox
 from decube.client.rest import RestClient
+from decube.daemon.problems.machine import ClockComparison
+from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.errors import DecubeError
+from decube.serving.node_info import NodeInfo
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -45,7 +54,7 @@ def fill_store(node: NodeProcess) -> None:
     assert not all(write(node, f"filler/{number}", 500_000) for number in range(400))
 
 
-def test_a_failing_backup_causes_one_mail_and_one_when_resolved(tmp_path: Path) -> None:
+def test_a_failing_snapshot_causes_one_mail_and_one_when_resolved(tmp_path: Path) -> None:
     """The server runs no jobs, and its restart forgets the failure without resolving it."""
     location, away = tmp_path / "backups", tmp_path / "away"
     settings = {"DECUBE_ALERTS_DELAY": "1s", "DECUBE_JOBS_ENABLED": "false"}
@@ -91,6 +100,53 @@ def test_a_failing_backup_causes_one_mail_and_one_when_resolved(tmp_path: Path) 
         assert states == ["Error:", "Resolved:"]
 
 
+@pytest.mark.slow  # Schedules count in minutes.
+@pytest.mark.timeout(400)
+def test_a_failing_scheduled_backup_causes_one_mail_and_one_when_resolved(tmp_path: Path) -> None:
+    """It fails twice, and the server is killed in between."""
+    (location := tmp_path / "location").mkdir()
+    settings = {"DECUBE_SNAPSHOT_LOCATION": str(location), **QUICK}
+    with (
+        restic_on_path(tmp_path),
+        inbox() as received,
+        Orchestrator(tmp_path, **settings) as server,
+    ):
+        server.ensure_started()
+        add_mail_receiver(server, received)
+        (location / "backups").mkdir(exist_ok=True)
+        (obstacle := location / "backups" / "default").write_text("no directory")
+        backups = Backups(server)
+        backups.text("schedule", "* * * * *")
+        mail = received.wait_for("the last backup has failed")
+        assert "Next: `decube backups show" in mail.get_content()
+        wait_until_sent(server)
+        server.kill()
+        server.ensure_started()
+        wait_until(lambda: [*backups.phases().values()].count("Failed") > 1, "it fails again", 120)
+        obstacle.unlink()
+        assert received.wait_for("Resolved")["In-Reply-To"] == mail["Message-ID"]
+        assert "Succeeded" in backups.phases().values()
+        subject = "Backup default/default"
+        assert received.subjects() == [f"Error: {subject}", f"Resolved: {subject}"]
+
+
+def test_a_finding_of_doctor_about_the_machine_is_sent(tmp_path: Path) -> None:
+    with inbox() as received, NodeProcess(tmp_path, DECUBE_ALERTS_DELAY="1s") as node:
+        node.ensure_started()
+        (token := tmp_path / "data" / "local-token").chmod(0o644)
+        add_mail_receiver(node, received)
+        assert f"chmod o-rwx {token}" in received.wait_for("every user").get_content()
+        token.chmod(0o600)
+        received.wait_for("Resolved")
+        assert received.subjects() == ["Error: Server node-1", "Resolved: Server node-1"]
+
+        info = RestClient(node.rest_address, 30).call("GET", "/node/info")
+        follower = msgspec.convert(info | {"is_leader": False}, NodeInfo)
+        assert asyncio.run(ClockComparison(lambda: follower, SystemClock()).find()) == []
+        (skew,) = asyncio.run(ClockComparison(lambda: follower, ManualClock()).find())
+        assert (skew.reason, skew.severity) == ("ClockSkew", "error")
+
+
 @contextmanager
 def small_disk(mount_point: Path) -> Iterator[Path]:
     require("mounts")
@@ -102,7 +158,16 @@ def small_disk(mount_point: Path) -> Iterator[Path]:
         subprocess.run(["umount", mount_point], check=True)
 
 
-def test_a_full_disk_causes_one_mail_and_one_when_resolved(tmp_path: Path) -> None:
+def has_told_an_error(file: Path) -> bool:
+    ledger = decode_ledger(file.read_bytes())
+    outbox = ledger.outboxes["ops"] if ledger else Outbox()
+    return not outbox.messages and any(told.severity == "error" for told in outbox.told.values())
+
+
+@pytest.mark.parametrize("is_gradual", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_a_full_disk_causes_one_mail_and_one_when_resolved(
+    tmp_path: Path, *, is_gradual: bool
+) -> None:
     with (
         small_disk(tmp_path / "disk") as disk,
         inbox() as received,
@@ -112,20 +177,23 @@ def test_a_full_disk_causes_one_mail_and_one_when_resolved(tmp_path: Path) -> No
         add_mail_receiver(node, received)
         wait_until((disk / "data" / "alerts.ledger").exists, "alerts are on")
         with (disk / "filler").open("wb", buffering=0) as filler, suppress(OSError):
+            while is_gradual and shutil.disk_usage(disk).free > 45 << 20:
+                filler.write(bytes(1 << 20))
+            if is_gradual:
+                received.wait_for("its disk is nearly full")
             while filler.write(bytes(1 << 20)):
                 pass
         fill_store(node)
-        mail = received.wait_for("its disk is full")
-        assert "free space on that disk" in mail.get_content()
-        wait_until(
-            lambda: "an alert was sent" in (tmp_path / "log").read_text(), "the server has noted it"
-        )
+        assert "free space on that disk" in received.wait_for("its disk is").get_content()
+        ledger = disk / "data" / "alerts.ledger"
+        wait_until(lambda: has_told_an_error(ledger), "the server has noted it")
         node.stop()
         (disk / "filler").unlink()
         node.ensure_started()
         received.wait_for("Resolved")
         assert listed(node) == []
-        assert received.subjects() == ["Error: Server node-1", "Resolved: Server node-1"]
+        first = "Warning" if is_gradual else "Error"
+        assert received.subjects() == [f"{first}: Server node-1", "Resolved: Server node-1"]
 
 
 @pytest.mark.slow
@@ -169,8 +237,7 @@ def test_a_full_etcd_causes_one_mail_although_it_records_nothing(tmp_path: Path)
             ):
                 subprocess.run([*etcdctl, *step], check=True)
             received.wait_for("Resolved: Store")
-            about_store = [subject for subject in received.subjects() if "Store" in subject]
-            assert about_store == ["Error: Store quota", "Resolved: Store quota"]
+            assert received.subjects() == ["Error: Store quota", "Resolved: Store quota"]
 
 
 @pytest.mark.slow

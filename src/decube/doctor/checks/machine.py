@@ -6,6 +6,7 @@ import asyncio
 import ctypes
 import os
 import shutil
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -15,12 +16,21 @@ from decube.config.warnings import collect_config_warnings
 from decube.containers.containerd_paths import listener_pid, locate_containerd
 from decube.containers.managed_containerd import cni_plugin_directories
 from decube.daemon.problems.disks import DISK_ERROR_BYTES, DISK_WARNING_BYTES
+from decube.daemon.problems.machine import (
+    CLOCK_STEP,
+    MEMORY_ERROR_BYTES,
+    MEMORY_STEP,
+    MEMORY_WARNING_BYTES,
+    SKEW_ERROR_S,
+    SKEW_WARNING_S,
+    measure_skew_s,
+)
 from decube.doctor.checks.network import server_urls
 from decube.doctor.findings import Check, Result, ok_unless
 from decube.installation import systemd
 from decube.installation.checks import check_shared_containerd_paths
 from decube.installation.layout import CONTAINERD_UNIT, UNITS, UPDATER_UNIT
-from decube.installation.local_server import fetch_public
+from decube.installation.local_server import TIMEOUT_S
 from decube.installation.release_keys import describe_keys, read_release_keys
 from decube.installation.releases import current_release
 from decube.installation.server_list import SERVER_STATE_FILE
@@ -38,12 +48,9 @@ if TYPE_CHECKING:
     from decube.doctor.findings import Severity
     from decube.doctor.target import Target
 
-_MIB, _GIB = 1 << 20, 1 << 30
-_MEMORY_ERROR_BYTES, _MEMORY_WARNING_BYTES = 100 * _MIB, 256 * _MIB
-_SKEW_WARNING_S, _SKEW_ERROR_S = 5, 60
+_GIB: Final = 1 << 30
 _TIME_ERROR: Final = 5
 """What adjtimex(2) returns for a clock that is not synchronized."""
-_CLOCK_REMEDY: Final = "synchronize the clocks of all machines: `timedatectl set-ntp true`"
 
 
 def check_installation(target: Target) -> Iterator[Result]:
@@ -111,52 +118,40 @@ def check_disks(target: Target) -> Iterator[Result]:
 def check_memory(target: Target) -> Iterator[Result]:
     """Check the available memory."""
     memory = read_host_memory_usage()
-    severity = _severity_below(memory.available_bytes, _MEMORY_WARNING_BYTES, _MEMORY_ERROR_BYTES)
+    severity = _severity_below(memory.available_bytes, MEMORY_WARNING_BYTES, MEMORY_ERROR_BYTES)
     message = (
         f"{memory.available_bytes / _GIB:.1f} of {memory.total_bytes / _GIB:.1f} GiB available"
     )
     if (swap_bytes := read_meminfo().get("SwapTotal")) and target.may_run_pods:
         message += f"; pods do not use the {swap_bytes / _GIB:.1f} GiB of swap"
-    remedy = "stop other programs, or add memory; `decube top pods` shows what pods use"
-    yield Result(severity, message, remedy if severity != "ok" else "")
+    yield Result(severity, message, MEMORY_STEP if severity != "ok" else "")
 
 
 def check_clock(target: Target) -> Iterator[Result]:
     """Compare the clock with those of the servers."""
     skews = dict(_measure_clock_skews(target))
     for server, skew_s in skews.items():
-        if abs(skew_s) > _SKEW_WARNING_S:
+        if abs(skew_s) > SKEW_WARNING_S:
             relation = "ahead of" if skew_s > 0 else "behind"
             message = f"the clock is {abs(skew_s):.0f} s {relation} that of {server}"
-            yield Result(
-                "error" if abs(skew_s) > _SKEW_ERROR_S else "warning", message, _CLOCK_REMEDY
-            )
-    if any(abs(skew_s) > _SKEW_WARNING_S for skew_s in skews.values()):
+            yield Result("error" if abs(skew_s) > SKEW_ERROR_S else "warning", message, CLOCK_STEP)
+    if any(abs(skew_s) > SKEW_WARNING_S for skew_s in skews.values()):
         return
     agrees = ", and agrees with the servers" if skews else ""
     if _is_clock_synchronized():
         yield Result("ok", f"the clock is synchronized{agrees}")
     elif skews:
-        yield Result("warning", f"the clock is not synchronized{agrees} so far", _CLOCK_REMEDY)
+        yield Result("warning", f"the clock is not synchronized{agrees} so far", CLOCK_STEP)
     else:
         yield Result("ok", "the clock is not synchronized, which matters with several machines")
 
 
 def _measure_clock_skews(target: Target) -> Iterator[tuple[str, float]]:
     """Yield the part of each difference that the duration of the request does not explain."""
-    clock = SystemClock()
     for server, url in server_urls(target).items():
-        before = clock.now()
-        try:
-            time = fetch_public(url).time
-        except Unavailable:
-            continue  # `network/servers` reports it.
-        if time is not None:
-            ahead_s, behind_s = (
-                (before - time).total_seconds(),
-                (time - clock.now()).total_seconds(),
-            )
-            yield server, max(ahead_s, 0) - max(behind_s, 0)
+        with suppress(Unavailable):  # `network/servers` reports it.
+            if (skew_s := measure_skew_s(url, SystemClock(), TIMEOUT_S)) is not None:
+                yield server, skew_s
 
 
 def _is_clock_synchronized() -> bool:
