@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from decube.applications.project import EXTENSION
+from decube.kit.text import closest_match
 
 if TYPE_CHECKING:
     from decube.applications.project import Findings, Model, Project
@@ -169,6 +170,18 @@ _BY_NAME: Final = frozenset(
 def rule_of(parent: str, key: str) -> Rule | None:
     """Return the verdict on a key, such as `services.build` and `args`."""
     return _BY_PATH.get((parent, key))
+
+
+def closest_key(path: str, key: str) -> str:
+    """Return the key that a misspelled one below a path such as `services.web` means, or ""."""
+    kind, is_name = "", False
+    for part in filter(None, path.split(".")):
+        if is_name or part.isdecimal():
+            is_name = False
+        else:
+            kind = f"{kind}.{part}".lstrip(".")
+            is_name = kind in _BY_NAME
+    return closest_match(key, (name for parent, name in _BY_PATH if parent == kind))
 
 
 def check_keys(project: Project, findings: Findings) -> None:

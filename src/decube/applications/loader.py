@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import yaml
 
+from decube.applications.keys import closest_key
 from decube.applications.names import object_name
 from decube.applications.project import EXTENSION, Project
 from decube.kit.errors import Invalid, NotFound, Unavailable, system_reason
@@ -37,6 +38,11 @@ _EXPOSE: Final = re.compile(
 _STAGE: Final = re.compile(r"^[ \t]*FROM\s", re.IGNORECASE | re.MULTILINE)
 _QUOTED_INPUT: Final = re.compile(r"(unterminated quoted value|in variable name) .*", re.DOTALL)
 """The loader's errors about `.env` quote the rest of the line, which can be a password."""
+_UNKNOWN_KEY: Final = re.compile(
+    r"validating (?P<file>.+): +(?P<path>\S*?)"
+    r"(?:\.?(?P<key>[^.\s]+) false schema| ?additional properties '(?P<other>[^']+)' not allowed)"
+)
+_REQUIRED_VARIABLE: Final = re.compile(r"required variable (\w+) is missing a value")
 
 
 class Source(NamedTuple):
@@ -55,12 +61,20 @@ def load_project(source: Source, directory: Path, findings: Findings) -> Project
         root = (directory / source.files[0]).parent if source.files else directory
         _check_env_files([directory / file for file in source.env_files] or [root / ".env"])
         return Project(_load_model(source, directory, findings), root.resolve())
+    above = (parent / name for parent in directory.parents for name in _FILE_NAMES)
+    outer = next(filter(os.path.isfile, above), None)
     for name in _DOCKERFILE_NAMES:
         if (directory / name).is_file():
+            # Docker Compose would find that file, so its users expect the whole application.
+            if outer and not source.name:
+                text = f"it becomes an application of its own; --file {outer} deploys that file"
+                findings.warn(name, text)
             return _project_of_dockerfile(directory / name, source, findings)
     raise NotFound(
         f"{directory} has neither a compose.yaml nor a Dockerfile",
-        hint="change to the directory of the application, or name its Compose file with --file",
+        hint=f"change to {outer.parent}, which has a {outer.name}"
+        if outer
+        else "change to the directory of the application, or name its Compose file with --file",
     )
 
 
@@ -115,13 +129,30 @@ def _run_loader(source: Source, directory: Path, findings: Findings) -> str:
         elif (message := logged[1].strip('" ').replace('\\"', '"')) not in findings.warnings:
             findings.warnings.append(message)
     if done.returncode != 0:
-        reason = _QUOTED_INPUT.sub(r"\1", " ".join(others))
-        raise Invalid(f"cannot load the Compose file: {reason}")
+        raise _loader_error(_QUOTED_INPUT.sub(r"\1", " ".join(others)))
     # Go writes this escape only in place of bytes that are not UTF-8.
     if re.search(rb"(?<!\\)\\ufffd", done.stdout):
         raise Invalid("a variable or a file of variables is not in UTF-8: save it as UTF-8")
     # The output is a Compose file again, in which each $ is doubled.
     return _SEPARATOR.join(run.stdout.decode() for run in runs).replace("$$", "$")
+
+
+def _loader_error(reason: str) -> Invalid:
+    """Return the loader's error. It reports a misspelled key in the terms of JSON Schema."""
+    if unknown := _UNKNOWN_KEY.fullmatch(reason):
+        key = unknown["key"] or unknown["other"]
+        path, meant = f"{unknown['path']}.{key}".lstrip("."), closest_key(unknown["path"], key)
+        return Invalid(
+            f"{unknown['file']}: unknown key {path}",
+            hint=f"did you mean `{meant}`?"
+            if meant
+            else "check its spelling and indentation; see `decube manual compose-keys`",
+        )
+    if names := ", ".join(dict.fromkeys(_REQUIRED_VARIABLE.findall(reason))):
+        hint = f"set {names} in .env beside the Compose file, or in the environment"
+        reason = reason.replace(" error while interpolating", "; error while interpolating")
+        return Invalid(f"cannot load the Compose file: {reason}", hint=hint)
+    return Invalid(f"cannot load the Compose file: {reason}")
 
 
 def _loader_commands(options: list[str]) -> list[list[str]]:

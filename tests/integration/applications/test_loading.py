@@ -119,3 +119,28 @@ def test_every_key_of_the_specification_has_a_verdict() -> None:
     # The loader moves these old forms to `name`.
     moved = {f"{section}.external.name" for section in ("volumes", "secrets", "configs")}
     assert set(missing(schema, "")) == moved
+
+
+@pytest.mark.parametrize(
+    ("compose", "message"),
+    [
+        ("services: {web: {enviroment: {}}}", "key services.web.enviroment\n  did you mean `envi"),
+        ("services: {a: {healthcheck: {intervall: 1s}}}", "intervall\n  did you mean `interval`?"),
+        ("services: {a: {ports: [{target: 1, publish: 1}]}}", "did you mean `published`?"),
+        ("service: {}", "unknown key service\n  did you mean `services`?"),
+        ("services: {a: {zzz: 1}}", "unknown key services.a.zzz\n  check its spelling"),
+        ("services: {a: {image: '${A:?}', user: '${A:?}'}}", "\n  set A in .env"),
+    ],
+)
+def test_a_common_mistake_has_a_next_step(compose: str, message: str) -> None:
+    """A misspelled key of a service was reported as "false schema"."""
+    assert message in deploy({"compose.yaml": compose}).stderr
+
+
+def test_a_directory_of_a_project_points_to_its_compose_file() -> None:
+    """The Dockerfile of one service became a new application without a word."""
+    Path("../compose.yaml").write_text(WEB)
+    outer = Path.cwd().parent
+    assert f"change to {outer}, which has a compose.yaml" in deploy({}).stderr
+    assert f"--file {outer}/compose.yaml deploys" in deploy({"Dockerfile": "FROM a"}).stderr
+    assert "compose.yaml" not in deploy({}, "--name", "own").stderr

@@ -21,7 +21,8 @@ def check_builds(project: "Project") -> None:
     for service in services:
         build = service.model["build"]
         if not Path(build["context"]).is_dir():
-            raise Invalid(f"{service.path('build.context')}: it is not a directory of this machine")
+            key = service.path("build.context")
+            raise Invalid(f"{key}: {build['context']} is not a directory of this machine")
         if len(build.get("platforms") or ()) > 1:
             raise Invalid(f"{service.path('build.platforms')}: name only one")
     if services:
