@@ -11,6 +11,7 @@ from cyclopts import App, Parameter
 from decube.cli.options import Output
 from decube.cli.orchestrator.options import AllNamespaces, Cluster, Session
 from decube.cli.terminal.confirmation import Yes, confirm
+from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import format_size, print_line, print_list, print_object
 from decube.cli.terminal.progress import ProgressCallback, progress_bar
 from decube.cli.terminal.table import print_table
@@ -106,9 +107,12 @@ def list_(
 
         decube images list -n shop
     """
-    images = cluster.run(
-        lambda session: _call(session, "GET", "" if all_namespaces else session.namespace)
-    )
+
+    async def work(session: Session) -> tuple[str, list[dict[str, Any]]]:
+        namespace = "" if all_namespaces else session.namespace
+        return namespace, await _call(session, "GET", namespace)
+
+    namespace, images = cluster.run(work)
     if output in ("json", "yaml"):
         print_list("images", images, output)
     elif output == "name":
@@ -118,6 +122,8 @@ def list_(
         first = 0 if all_namespaces else 1
         columns = ("NAMESPACE", "NAME", "DIGEST", "SIZE", "COPIES", "STATUS", "PUSHED")
         print_table(columns[first:], [_row(image)[first:] for image in images])
+        if namespace and not images:
+            report(f"there are no images in the namespace {namespace}", "-A shows all namespaces")
 
 
 @app.command

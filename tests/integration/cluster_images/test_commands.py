@@ -164,3 +164,10 @@ def test_invalid_input_is_named(teams: Teams, tmp_path: Path) -> None:
     assert "has no image none" in images.error("remove", "none", "--yes")
     push = {"name": "a", "config": {**image_config(), "rootfs": {"diff_ids": ["../x"]}}}
     assert teams.root.send("POST", "/decube/v1/images/default", push).status == 400
+
+
+def test_an_empty_list_points_to_other_namespaces(teams: Teams) -> None:
+    """After `decube deploy`, which uses a namespace of its own, it showed only a header."""
+    done = InnerCli({"KUBECONFIG": str(teams.server.kubeconfig)})("images", "list")
+    assert done.returncode == 0
+    assert "no images in the namespace default\n  -A shows all" in done.stderr

@@ -368,5 +368,9 @@ def import_(
     asyncio.run(import_image())
     if output in ("json", "yaml"):
         print_object({"imported": name or str(path)}, output)
+    elif name:
+        print_line(f"{name} can be the image of a container on this machine")
     else:
-        print_line(f"{name or path} can be the image of a container on this machine")
+        print_line(
+            f"the images in {path} can be used on this machine, by the names they have there"
+        )
