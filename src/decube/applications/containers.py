@@ -6,7 +6,7 @@ import math
 import re
 from typing import TYPE_CHECKING, Final
 
-from decube.applications.names import FILL_CONTAINER, without_empty
+from decube.applications.names import FILL_CONTAINER, MAIN_CONTAINER, without_empty
 from decube.kit.durations import parse_duration
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ def translate_container(
     if policy not in _PULL_POLICIES:
         findings.warn(service.path("pull_policy"), f"{policy} has no effect: use a new tag")
     container = {
-        "name": "main",
+        "name": MAIN_CONTAINER,
         "image": image,
         "imagePullPolicy": _PULL_POLICIES.get("build" if "build" in model else policy),
         "command": list(map(literal, entrypoint or ())),

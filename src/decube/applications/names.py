@@ -24,6 +24,7 @@ SALT_ANNOTATION: Final = "decube.io/salt"
 """On Secrets, and nowhere else: the key of the hash in their names."""
 EXTERNAL_ANNOTATION: Final = "decube.io/external"
 """On claims that the application has created, and that its file has since marked `external`."""
+MAIN_CONTAINER: Final = "main"
 FILL_CONTAINER: Final = "fill-volumes"
 NAME_LENGTH_MAX: Final = 50
 """Leaves room for a suffix within the 63 characters of a label."""

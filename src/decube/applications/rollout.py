@@ -37,6 +37,7 @@ if TYPE_CHECKING:
 
 _POLL_S: Final = 0.3
 _ACKNOWLEDGEMENT_S_MAX: Final = 20.0
+_DIAGNOSIS_INTERVAL_S: Final = 15.0
 _RESTORE_TIMEOUT_S_MIN: Final = 120.0
 
 
@@ -45,6 +46,9 @@ class Observer(Protocol):
 
     def progress(self, subject: str, text: str) -> None:
         """Show the state of a service or an object."""
+
+    async def explain_delay(self, workload: Object, state: WorkloadState) -> None:
+        """Show what a workload is waiting for, if that is known and new."""
 
     async def explain(self, workload: Object, state: WorkloadState) -> None:
         """Show why a workload failed, while its pods still exist."""
@@ -143,6 +147,7 @@ class Rollout:
         pending = {_service_of(obj): obj for obj in workloads}
         references, started = set(map(reference_of, workloads)), set[str]()
         earlier = restart_counts(await self._application.pods())
+        diagnosed_s = self._clock.monotonic_s()
         while pending:
             try:
                 waiting = await self._advance(pending, started, references, earlier)
@@ -157,6 +162,10 @@ class Rollout:
                 workload, state = waiting[0]
                 await self._observer.explain(workload, state)
                 raise Unavailable(f"{_service_of(workload)} is not ready after {timeout_s:g} s")
+            if self._clock.monotonic_s() - diagnosed_s >= _DIAGNOSIS_INTERVAL_S:
+                for workload, state in waiting:
+                    await self._observer.explain_delay(workload, state)
+                diagnosed_s = self._clock.monotonic_s()
             if pending:
                 await self._clock.sleep(_POLL_S)
 

@@ -21,6 +21,8 @@ class WorkloadState(NamedTuple):
     detail: str
     pod: str = ""
     container: str = ""
+    has_exited: bool = False
+    """Whether that container has exited during the rollout."""
 
 
 def restart_counts(pods: Sequence[Object]) -> dict[str, int]:
@@ -54,9 +56,12 @@ def judge(workload: Object, pods: Sequence[Object], earlier: Mapping[str, int]) 
             here = state._replace(pod=name, container=status["name"])
             if reason in PULL_FAILURES:
                 return here._replace(phase="failed", detail="its image cannot be pulled")
-            if restarts > restarts_max and (last := status.get("lastState", {}).get("terminated")):
-                detail = f"it exits with code {last['exitCode']}"
-                return here._replace(phase="failed", detail=detail)
+            if restarts > 0 and (last := status.get("lastState", {}).get("terminated")):
+                code, here = last["exitCode"], here._replace(has_exited=True)
+                if restarts > restarts_max:
+                    return here._replace(phase="failed", detail=f"it exits with code {code}")
+                detail = f"exited with code {code}; restart {restarts} of {restarts_max}"
+                here = here._replace(detail=detail)
             if not status["ready"] and not state.container:
                 state = here
         state = state._replace(pod=state.pod or name)

@@ -237,3 +237,30 @@ def test_a_volume_that_has_become_external_is_not_removed(
     assert cli("apps", "remove", "disks").returncode == 0  # also its history
     removed = json.loads(cli("apps", "remove", "disks", "--volumes", "-y", "-o", "json").stdout)
     assert (removed["kept"], len(removed["deleted"])) == (["persistentvolumeclaim/aa"], 2)
+
+
+def test_a_misspelled_profile_deletes_nothing(variables: dict[str, str], tmp_path: Path) -> None:
+    """It replaced the kept profile, whose services were then deleted."""
+    cli = InnerCli(variables)
+    service = {"image": "web:1", "healthcheck": {"test": "true"}}
+    services = {"web": service, "mail": service | {"profiles": ["workers"]}}
+    (tmp_path / "compose.yaml").write_text(json.dumps({"name": "typo", "services": services}))
+    assert cli("deploy", "--profile", "workers").returncode == 0
+    done = cli("deploy", "--profile", "worker")
+    assert done.returncode == 2
+    assert "no service has the profile worker" in done.stderr
+    assert "deployment/mail" in cli("apps", "status", "typo").stdout
+    done = cli("deploy", "--profile", "workers", "--profile", "other")
+    assert done.returncode == 0
+    assert "warning: no service has the profile other" in done.stderr
+    assert "no service has" not in cli("deploy", "--profile", "*").stderr
+
+
+def test_a_slow_rollout_shows_its_cause_while_it_waits(
+    variables: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It was silent until its timeout of ten minutes."""
+    monkeypatch.setattr("decube.applications.rollout._DIAGNOSIS_INTERVAL_S", 0.3)
+    (tmp_path / "compose.yaml").write_text(WEB % "mem_reservation: 5000g")
+    lines = InnerCli(variables)("deploy", "--name", "slow", "--timeout", "2s").stderr.splitlines()
+    assert sum(line.startswith("web: ") and "Insufficient memory" in line for line in lines) == 1

@@ -125,6 +125,7 @@ def test_services_start_in_order_and_reach_each_other_by_name(tmp_path: Path) ->
         assert [obj["metadata"]["uid"] for obj in shop.objects("pods")] == before
         assert "ready" in shop.cli("apps", "list").stdout
         assert "root:x:0" in shop.cli("apps", "logs", "shop", "migrate").stdout
+        assert "-c selects" not in shop.cli("apps", "logs", "shop").stderr  # It has no such option.
 
         broken = COMPOSE.replace("sleep 1 && echo migrated", "echo no table && exit 4; echo")
         (tmp_path / "shop/compose.yaml").write_text(broken)
@@ -146,6 +147,7 @@ def test_no_request_fails_in_deployments_and_volumes_survive(tmp_path: Path) -> 
             failed = shop.deploy("VERSION=three\nSTART='echo no licence; exit 9'")
             assert "web failed: it exits with code 9" in failed.stderr
             assert "  no licence\n" in failed.stderr
+            assert "Readiness probe" not in failed.stderr
             assert "revision 2 is running" in failed.stderr
             assert shop.cli("apps", "status", "shop").returncode == 0
             assert shop.cli("apps", "rollback", "shop").stdout.startswith("revision 4 ")

@@ -114,7 +114,7 @@ def print_logs(
         decube apps logs shop web -f
         decube apps logs shop --deleted
     """
-    from decube.applications.names import SERVICE_LABEL, selector_of, service_name
+    from decube.applications.names import MAIN_CONTAINER, SERVICE_LABEL, selector_of, service_name
 
     async def work(session: Session) -> "Application":
         application, history = await _find(session, name, cluster.namespace)
@@ -133,7 +133,9 @@ def print_logs(
     tail = -1 if options.since or options.since_time else _LOG_LINES
     options = replace(options, prefix=True, tail=tail if options.tail is None else options.tail)
     cluster = replace(cluster, namespace=application.namespace)
-    return logs(selector=selector, options=options, cluster=cluster)
+    # Of a deleted pod, the container that failed is shown, which can be the one that fills volumes.
+    container = "" if options.all_containers or options.deleted else MAIN_CONTAINER
+    return logs(selector=selector, container=container, options=options, cluster=cluster)
 
 
 @app.command

@@ -89,10 +89,10 @@ def deploy(
     """Run the Compose file or the Dockerfile of this directory in the cluster.
 
     It builds the images, starts the services in order, and waits up to 10
-    minutes for them. If one fails, the previous version keeps running. Then it
-    waits up to 2 minutes until the domains have their certificates. The
-    namespace is the application's name unless you give one. Volumes are never
-    deleted. See `decube manual compose`.
+    minutes for them. If one fails, the previous version keeps running, or starts
+    again if it has a volume. Then it waits up to 2 minutes until the domains have
+    their certificates. The namespace is the application's name unless you give
+    one. Volumes are never deleted. See `decube manual compose`.
 
     For example:
 
@@ -116,6 +116,7 @@ def deploy(
         note = f"keeping --profile {' --profile '.join(profiles)}; --no-profile forgets that"
         print(escape_controls(note), file=sys.stderr)
         inputs, warnings = _load(options, profiles)
+    warnings += _check_profiles(inputs, options, earlier.get("profiles", []))
     inputs = inputs._replace(stored_claims=claims)
     _print_warnings(warnings)
     objects = _translate(inputs, flags, is_shown=True)
@@ -138,6 +139,25 @@ def _load(options: DeployOptions, profiles: "Sequence[str]") -> "tuple[Inputs, l
     source = Source(options.file, options.env_file, profiles, options.name)
     project = load_project(source, Path.cwd(), loaded := Findings())
     return Inputs(project, read_options(project), read_local_paths(project), {}), loaded.warnings
+
+
+def _check_profiles(inputs: "Inputs", options: DeployOptions, kept: "Sequence[str]") -> list[str]:
+    """Return a warning about profiles without services. Raises `Invalid` if they replace others.
+
+    Docker accepts any name, but here a typo would delete the services of the kept profile.
+    """
+    used = {name for s in inputs.project.services for name in s.model.get("profiles") or ()}
+    named = set(options.profiles())
+    if not (unknown := named - used - {"*"}):
+        return []
+    message = f"no service has the profile {', '.join(sorted(unknown))}"
+    if unknown - set(kept) and "*" not in named and (dropped := set(kept) - named):
+        raise Invalid(
+            f"{message}, and the services of {', '.join(sorted(dropped))} would be deleted",
+            field="profile",
+            hint="correct the name; to delete them, leave it out, or use --no-profile for all",
+        )
+    return [message]
 
 
 def _read_state(

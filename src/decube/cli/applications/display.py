@@ -37,6 +37,7 @@ class RolloutDisplay:
     def __init__(self, application: "Application") -> None:
         self._application = application
         self._shown: dict[str, str] = {}
+        self._delays_shown: set[tuple[str, str]] = set()
 
     def progress(self, subject: str, text: str) -> None:
         """Print the state of a service or an object, if it is new."""
@@ -44,21 +45,29 @@ class RolloutDisplay:
             self._shown[subject] = text
             print_progress(f"{subject}: {text}")
 
+    async def explain_delay(self, workload: "Object", state: "WorkloadState") -> None:
+        """Print the root cause of a wait in one line, once for each reason."""
+        service = workload["metadata"]["labels"][SERVICE_LABEL]
+        with suppress(DecubeError):
+            causes, _ = await self._diagnose(workload, state)
+            # A probe's output can differ each time.
+            if causes and (key := (service, causes[-1]["reason"])) not in self._delays_shown:
+                self._delays_shown.add(key)
+                root = causes[-1]
+                message = root["message"].partition("\n")[0]
+                print_progress(f"{service}: {root['kind']} {root['name']} {message}")
+
     async def explain(self, workload: "Object", state: "WorkloadState") -> None:
         """Print the chain of causes as `decube why` does, and the last lines of the log."""
-        api, namespace = self._application.api, self._application.namespace
-        path = RESOURCES[workload["kind"]].path(namespace, workload["metadata"]["name"])
-        path = PODS.path(namespace, state.pod) if state.pod else path
         with suppress(DecubeError):  # another cluster has no diagnosis
-            diagnosis = await api.call("GET", WHY_PATH + path)
-            causes = diagnosis["causes"] or diagnosis.get("pending")
+            causes, stopped = await self._diagnose(workload, state)
             # The pod is about to be removed, so its next step would lead nowhere.
-            final = {"causes": causes, "stopped": diagnosis["stopped"], "next_step": ""}
+            final = {"causes": causes, "stopped": stopped, "next_step": ""}
             if causes:
                 causes[0].pop("next_step", None)
                 for line in diagnosis_lines(reference_of(workload), final):
                     print_progress(line)
-        if state.container == FILL_CONTAINER and "exits" in state.detail:
+        if state.container == FILL_CONTAINER and state.has_exited:
             print_progress(
                 "A new volume is filled with the image's /bin/sh and cp. If it has none, add "
                 ":nocopy to the mount, as in data:/data:nocopy"
@@ -67,6 +76,20 @@ class RolloutDisplay:
             print_progress(f"The last lines of {workload['metadata']['labels'][SERVICE_LABEL]}:")
             for line in log.decode(errors="replace").splitlines():
                 print_progress(f"  {line}")
+
+    async def _diagnose(
+        self, workload: "Object", state: "WorkloadState"
+    ) -> "tuple[list[Object], str]":
+        """Return the chain of causes, and why its search stopped. Raises `DecubeError`."""
+        api, namespace = self._application.api, self._application.namespace
+        path = RESOURCES[workload["kind"]].path(namespace, workload["metadata"]["name"])
+        path = PODS.path(namespace, state.pod) if state.pod else path
+        diagnosis = await api.call("GET", WHY_PATH + path)
+        causes = diagnosis["causes"] or diagnosis.get("pending") or []
+        # A container that has just been restarted fails its probe, but that is not why it exited.
+        if state.has_exited and causes and causes[-1]["reason"] in ("ProbeFailed", "NotReady"):
+            causes = []
+        return causes, diagnosis["stopped"]
 
     async def _last_lines(self, state: "WorkloadState") -> bytes:
         pod = self._application.namespace, state.pod
