@@ -35,5 +35,5 @@ def new_api_server_controllers(
         CustomResourceDefinitionController(caches.owner_graph),
         FlowControlDefaultsController(),
         FlowSchemaStatusController(),
-        KubernetesServiceController(config.api_servers, config.networks),
+        KubernetesServiceController(config.api_servers, config.networks, config.server_hosts),
     ]

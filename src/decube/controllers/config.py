@@ -34,6 +34,8 @@ class ControllerConfig:
     token_key: TokenSigningKey
     user_certificates: UserCertificateSigner
     api_servers: Callable[[], Sequence[ApiServerAddress]]
+    server_hosts: Callable[[], Sequence[str] | None] = lambda: None
+    """The hosts of all servers, also of those that are down; None if no list has them."""
     usage: ResourceUsageCache
     aggregator: Aggregator
     terminal_pods_max: int = 0

@@ -133,6 +133,7 @@ class Orchestrator:
                 ExitCode.CERTIFICATE_UNUSABLE,
                 hint="a file with one line of 32 or more random characters is a secret",
             ) from error
+        self.part.server_hosts = self._server_hosts
         self.connection_details = ConnectionDetailsPart(
             self.part.servers,
             identity,
@@ -189,6 +190,15 @@ class Orchestrator:
 
     def _running_servers(self) -> tuple[ServerInfo, ...]:
         return self.part.servers.cached_running_servers()
+
+    def _server_hosts(self) -> tuple[str, ...] | None:
+        """Return the hosts of all servers, or None if only the running ones are known."""
+        node = self._node
+        if node.servers is not None:
+            return node.servers.hosts
+        has_peers = node.replication is not None and bool(node.replication.current_state().peers)
+        is_alone = node.settings.store.backend == "embedded" and not has_peers
+        return (self._current_host,) if is_alone else None
 
     def _advertised_host(self, bound: Address) -> str:
         address = self._node.advertise("kubernetes", bound)

@@ -108,6 +108,8 @@ TOPOLOGY_MODE_ANNOTATION: Final = "service.kubernetes.io/topology-mode"
 TOPOLOGY_HINTS_ANNOTATION: Final = "service.kubernetes.io/topology-aware-hints"
 """The deprecated predecessor of `TOPOLOGY_MODE_ANNOTATION`, over which it takes precedence."""
 SERVICE_NAME: Final = "kubernetes.io/service-name"
+SERVERS_ANNOTATION: Final = "decube.io/servers"
+"""On the EndpointSlice `kubernetes`: the hosts of all servers, also of those that are down."""
 """The label that names the Service of an EndpointSlice."""
 
 

@@ -113,6 +113,7 @@ class KubernetesControlPlanePart(Part):
         this process (`is_store_remote`), the watch caches also serve GETs of single objects.
         """
         self.namespace_content: NamespaceContent | None = None
+        self.server_hosts: Callable[[], Sequence[str] | None] = lambda: None
         self._node_grace_s = node_grace_s
         self._pod_tunnel = pod_tunnel
         self._networks = networks
@@ -372,6 +373,7 @@ class KubernetesControlPlanePart(Part):
             token_key=self._token_key,
             user_certificates=UserCertificateSigner(lambda: self._identity.client_ca.signer()),  # noqa: PLW0108
             api_servers=self.servers.all_addresses,
+            server_hosts=self.server_hosts,
             usage=self._usage,
             aggregator=self._aggregator,
             terminal_pods_max=self._options.terminal_pods_max,

@@ -262,6 +262,23 @@ def test_the_service_of_the_api_leads_to_all_servers() -> None:
     ]
 
 
+def test_the_slice_of_the_api_also_names_the_servers_that_are_down() -> None:
+    namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}}
+    hosts, running = ["192.0.2.2", "192.0.2.1"], [ServerAddress("192.0.2.1", 6443)]
+    planner = KubernetesServiceController(lambda: running, server_hosts=lambda: hosts)
+    (stored,) = created(planner.plan(namespace, snapshot_of(NOW, namespace)), ENDPOINT_SLICES)
+    assert stored["metadata"]["annotations"] == {"decube.io/servers": "192.0.2.1,192.0.2.2"}
+    stored |= {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice"}
+    stored["metadata"]["uid"] = "slice"
+
+    def count_steps() -> int:
+        return len(planner.plan(namespace, snapshot_of(NOW, namespace, stored)).steps)
+
+    without_change = count_steps()
+    hosts.remove("192.0.2.2")
+    assert count_steps() == without_change + 1 == 3
+
+
 def test_each_ip_family_has_its_own_slices() -> None:
     dual = pod(1)
     dual["status"]["podIPs"].append({"ip": "fd00::1"})

@@ -126,7 +126,7 @@ class ReservedAddressTracker:
 
     async def _follow_machine(self) -> None:
         while True:
-            servers = frozenset(self._servers.addresses.all())
+            servers = self._servers.running
             await self._inspect_machine()
             await wait_at_most(self._servers.wait_for_change(servers), _PERIOD_S)
 

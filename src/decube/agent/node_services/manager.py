@@ -130,7 +130,7 @@ class DnsAndApiProxyManager:
         """
         loop, control = asyncio.get_running_loop(), self._listen_for_socket_handover()
         self._is_standby_outdated.clear()
-        servers = frozenset(self._servers.addresses.all())
+        servers = self._servers.running
         process = self._start_idle_standby_process(control)
         is_needed = False
         try:

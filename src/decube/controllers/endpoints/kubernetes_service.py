@@ -28,8 +28,15 @@ from decube.kube.api import (
     ServicePort,
 )
 from decube.kube.kinds import ENDPOINT_SLICES, ENDPOINTS, NAMESPACES, SERVICES, ResourceKind
-from decube.kube.metadata import AnyObjectT, ObjectKey, is_terminating, name_of
-from decube.kube.networks import SERVICE_NAME
+from decube.kube.metadata import (
+    AnyObjectT,
+    ObjectKey,
+    annotations_of,
+    is_terminating,
+    name_of,
+    with_annotations,
+)
+from decube.kube.networks import SERVERS_ANNOTATION, SERVICE_NAME
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 
 if TYPE_CHECKING:
@@ -81,7 +88,9 @@ class KubernetesServiceController(Controller[Namespace]):
         self,
         api_servers: Callable[[], Sequence[ApiServerAddress]],
         networks: ClusterNetworks = DEFAULT_NETWORKS,
+        server_hosts: Callable[[], Sequence[str] | None] = lambda: None,
     ) -> None:
+        self._server_hosts = server_hosts
         self._cluster_ip = networks.api_address
         self._api_servers = api_servers
 
@@ -104,6 +113,8 @@ class KubernetesServiceController(Controller[Namespace]):
             steps.append(CreateStep(SERVICES, _new_kubernetes_service(self._cluster_ip, port)))
         steps += _plan_create_or_update(ENDPOINTS, _new_endpoints(hosts, port), snapshot)
         desired = _new_endpoint_slice(hosts, port, ip_family_of(self._cluster_ip))
+        if (listed := self._server_hosts()) is not None:
+            desired["metadata"]["annotations"] = {SERVERS_ANNOTATION: ",".join(sorted(listed))}
         stored = snapshot.get(ENDPOINT_SLICES, _NAMESPACE, _NAME)
         if stored is not None and stored["addressType"] != desired["addressType"]:
             steps.append(plan_delete(stored))  # The type is immutable.
@@ -117,15 +128,22 @@ def _plan_create_or_update(
 ) -> list[Step]:
     """Plan creating the `kubernetes` Service or its endpoints, or restoring their desired fields.
 
-    An update leaves `metadata` alone. Empty lists are written as null.
+    Of `metadata`, an update only sets annotations. Empty lists are written as null.
     """
     fields = {name: value or None for name, value in desired.items() if name != "metadata"}
     stored = snapshot.get(kind, _NAMESPACE, _NAME)
     if stored is None:
         return [CreateStep(kind, cast("AnyObjectT", {**desired, **fields}))]
-    if all((stored.get(name) or None) == value for name, value in fields.items()):
+    annotations = annotations_of(desired)
+    is_annotated = annotations.items() <= annotations_of(stored).items()
+    if is_annotated and all((stored.get(name) or None) == value for name, value in fields.items()):
         return []
-    return [plan_update(stored, lambda current: cast("AnyObjectT", {**current, **fields}))]
+
+    def update(current: AnyObjectT) -> AnyObjectT:
+        annotated = current if is_annotated else with_annotations(current, annotations)
+        return cast("AnyObjectT", {**annotated, **fields})
+
+    return [plan_update(stored, update)]
 
 
 def _is_non_loopback_ip(host: str) -> bool:
