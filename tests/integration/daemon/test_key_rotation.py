@@ -27,11 +27,15 @@ from decube.apiserver.identity.token_key import derive_token_signing_key
 from decube.cli.server_selection import read_secured_server
 from decube.client.kubernetes.kubeconfig import read_client_certificate, read_cluster
 from decube.client.servers import split_cas
+from decube.installation.layout import Installation, Layout
+from decube.installation.steps import write_file
+from decube.installation.updater.connection import ClusterConnection
 from decube.kit.clock import SystemClock
 from decube.kit.crypto.ca import LeafRequest, Validity, issue_certificate
 from decube.kit.crypto.pem import load_pem_pair
 from decube.kit.errors import Denied
 from decube.kube.service_accounts import TOKEN_SECRET_TYPE
+from decube.machine_plans.types import Report
 from decube.model import https
 
 if TYPE_CHECKING:
@@ -144,6 +148,25 @@ def executor_of(server: Server) -> Iterator[Path]:
             process.terminate()
 
 
+@contextmanager
+def installed_executor_of(server: Server, layout: Layout) -> Iterator[None]:
+    """Run an executor with the files that `decube join` writes."""
+    token = json.loads(server.decube("access", "tokens", "create", "--executor", "e", "-o", "json"))
+    write_file(layout.executor_token, token["token"].encode(), 0o600)
+    write_file(layout.executor_ca, read_cluster(server.kubeconfig)[1])
+    command: list[str | Path] = [DECUBE, "executor", "start", "--name", "e", "--user", "root"]
+    command += ["--server", f"https://{server.rest_address}", "--data-dir", layout.executor_runs]
+    command += ["--cacert", layout.executor_ca, "--token-file", layout.executor_token]
+    with (
+        (server.directory / "executor.log").open("w") as log,
+        subprocess.Popen(command, stderr=log) as process,
+    ):
+        try:
+            yield
+        finally:
+            process.terminate()
+
+
 @pytest.mark.requires("root")
 @pytest.mark.timeout(300)
 def test_a_node_its_pod_and_an_executor_follow_the_replacement_of_all_keys(tmp_path: Path) -> None:
@@ -242,6 +265,35 @@ def test_the_holder_of_a_leaked_key_gains_nothing_from_its_replacement(tmp_path:
         asyncio.run(join_cluster(server.kubernetes_address, server.node_token(), "down", down, now))
         with server.client(read_client_certificate(down)) as node:
             assert node.get("/api/v1/nodes/down").status_code == 200
+
+
+@pytest.mark.slow  # The executor looks for new CAs every ten seconds.
+@pytest.mark.requires("root")
+@pytest.mark.timeout(300)
+def test_the_updater_of_an_executor_follows_a_new_ca_also_after_a_restore(tmp_path: Path) -> None:
+    """It was awaited like a user, and the executor never repeated a confirmation that was lost."""
+    with Server(tmp_path) as server:
+        server.begin()
+        layout = Layout(tmp_path / "machine")
+        urls = (f"https://{server.rest_address}",)
+        installation = Installation(name="e", host="", roles=("executor",), rest_urls=urls)
+        updater = ClusterConnection(layout, installation)
+
+        async def poll() -> None:
+            try:
+                await updater.exchange(Report())
+            finally:
+                updater.close()
+
+        with installed_executor_of(server, layout):
+            asyncio.run(poll())
+            server.call("POST", "/api/v1/nodes", {"metadata": {"name": "down"}})
+            server.decube("snapshots", "create", "before")
+            server.decube("keyring", "rotate", "ca", "--no-wait")
+            server.wait_for_dependents("ca", "nodes/down")
+            server.decube("snapshots", "restore", "before", "--yes")
+            server.decube("keyring", "finish", "--ignore", "nodes")
+            asyncio.run(poll())
 
 
 @pytest.mark.timeout(300)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 import structlog
 
+from decube.access.users import EXECUTOR_PREFIX
 from decube.apiserver.identity.key_derivation import precompute_ca_and_token_keys
 from decube.apiserver.identity.ledger import KnownCredentials, credential_id
 from decube.daemon.rotation.records import (
@@ -178,6 +179,9 @@ class RotationFollower:
         by_holder: dict[object, CredentialUse] = {}
         now_s = _CLOCK.unix_s()
         for use in sorted(self._ledger.uses.values(), key=lambda use: -use.used_s):
-            if not use.user.startswith(NODE_USER_PREFIX) and not 0 < use.expires_s < now_s:
+            # Machines confirm by themselves. An updater uses its executor's token and CAs.
+            is_executor = use.kind == "login" and use.user.startswith(EXECUTOR_PREFIX)
+            is_machine = is_executor or use.user.startswith(NODE_USER_PREFIX)
+            if not is_machine and not 0 < use.expires_s < now_s:
                 by_holder.setdefault(holder_of(use), use)
         return tuple(by_holder.values())[:_REPORTED_USES_MAX]

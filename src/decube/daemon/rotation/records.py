@@ -27,7 +27,7 @@ KNOWN: Final = RECORDS_PREFIX + b"known/"
 
 
 class ServerReport(msgspec.Struct, frozen=True, kw_only=True):
-    """A server's progress. `uses` has the latest one of each user and pod, without nodes."""
+    """A server's progress. `uses` has the latest one of each user and pod, without machines."""
 
     applied: dict[KeyName, int]
     error: str = ""

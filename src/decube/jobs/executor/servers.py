@@ -90,7 +90,6 @@ class ServerTracker:
         self._configured_ca = options.ca_fingerprint or _read_ca_file(options.tls.cacert)
         self._ca_pem = self._find_pinned_ca()
         self._has_warned = False
-        self._confirmed = 0
         self._access: ServerAccess | None = None
         context = self._new_client().destination.context
         self._tls = None if context is None else ReplaceableContext(context)
@@ -162,13 +161,15 @@ class ServerTracker:
         _log.info("trusts the CAs of the cluster", fingerprints=list(servers.split_cas(followed)))
 
     async def _confirm_cas(self, generation: int) -> None:
-        """Confirm once the CAs are saved, so that a restart cannot lose them."""
+        """Confirm once the CAs are saved, so that a restart cannot lose them.
+
+        It does so in each round, because a restore of the store loses the confirmation.
+        """
         is_saved = self._file is None or self._saved.ca_pem == self._ca_pem
-        if generation not in (0, self._confirmed) and is_saved:
+        if generation and is_saved:
             with suppress(DecubeError):  # The next round tries again.
                 for confirm in self.confirmations:
                     await confirm(generation)
-                self._confirmed = generation
 
     def _warn_about_unencrypted_token(self) -> None:
         if not self._has_warned:

@@ -8,8 +8,9 @@ import msgspec
 
 from decube.jobs.api.rest.executors import EXECUTOR_WORK, ExecutorName
 from decube.keyring.phases import EXECUTOR_CONFIRMATIONS, Confirmation
+from decube.model.recovery import decode_object
 from decube.serving.rest.routing import STORE_ERRORS, post
-from decube.store.types import Put, Txn
+from decube.store.types import KeyRange, Put, RangeRequest, Txn
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
@@ -40,6 +41,10 @@ class TrustRoutes:
         self, name: ExecutorName, body: TrustConfirmation
     ) -> TrustConfirmation:
         """Confirm that an executor trusts the old and the new CA of a rotation."""
-        row = msgspec.json.encode(Confirmation(body.generation, self._clock.unix_s()))
-        await self._store.txn(Txn(success=(Put(EXECUTOR_CONFIRMATIONS + name.encode(), row),)))
+        key = EXECUTOR_CONFIRMATIONS + name.encode()
+        stored = (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs
+        # The time of the first confirmation says which runs have only the old CA.
+        if not stored or decode_object(stored[0].value).get("generation") != body.generation:
+            row = msgspec.json.encode(Confirmation(body.generation, self._clock.unix_s()))
+            await self._store.txn(Txn(success=(Put(key, row),)))
         return body
