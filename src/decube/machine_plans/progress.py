@@ -158,6 +158,7 @@ def _apply_report(machine: Machine, step: Step, report: Report, now_s: int) -> M
         machine,
         # A server that was down when the plan was made was listed only as a node.
         is_server=machine.is_server or report.is_server,
+        is_broken=report.is_broken if step == "prepare" else machine.is_broken,
         version=report.version or machine.version,
         message=report.message,
     )
@@ -218,8 +219,11 @@ def _begin_next_step(plan: Plan, now_s: int) -> Plan:
 def remaining_batches(plan: Plan) -> list[list[Machine]]:
     """Return the machines that are not done. Servers are the first to get a newer release."""
     pending = [machine for machine in plan.machines if machine.outcome == "pending"]
-    if plan.work.action != "reboot":
-        pending.sort(key=lambda machine: machine.is_server == (plan.work.action == "rollback"))
+    if plan.work.action == "upgrade":
+        pending.sort(key=lambda machine: not machine.is_server)
+    elif plan.work.action == "rollback":
+        # The quorum cannot spare a working server while another one is broken.
+        pending.sort(key=lambda machine: (machine.is_server, not machine.is_broken))
     batches: list[list[Machine]] = []
     for machine in pending:
         has_room = batches and len(batches[-1]) < plan.batch_size and not batches[-1][0].is_server

@@ -87,6 +87,8 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     name: str
     is_server: bool = False
     is_node: bool = False
+    is_broken: bool = False
+    """Whether its server did not work when a rollback was prepared."""
     version: str = ""
     activity: Literal["idle", "called", "working", "failed"] = "idle"
     outcome: Literal["pending", "done", "unchanged"] = "pending"
@@ -149,6 +151,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     message: Annotated[str, msgspec.Meta(max_length=MESSAGE_LENGTH_MAX)] = ""
     version: Annotated[str, msgspec.Meta(max_length=100)] = ""
     is_server: bool = False
+    is_broken: bool = False
 
 
 class Assignment(msgspec.Struct, frozen=True, kw_only=True):

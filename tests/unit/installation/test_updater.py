@@ -12,13 +12,13 @@ from tests.support.installation.small_releases import write_small_release
 from decube.installation.layout import Installation, Layout
 from decube.installation.minisign import create_key_pair
 from decube.installation.release_keys import read_key_options
-from decube.installation.updater import upgrading
+from decube.installation.updater import health, upgrading
 from decube.installation.updater.connection import ClusterConnection
 from decube.installation.updater.draining import plan_evictions
 from decube.installation.updater.offer import describe_files
 from decube.installation.updater.state import Context, State
 from decube.installation.upgrade.preparation import UpgradeOptions, begin_upgrade
-from decube.kit.errors import Damaged, Denied, Invalid, NotFound
+from decube.kit.errors import Damaged, Denied, Invalid, NotFound, Unavailable
 from decube.kube.metadata import name_of
 from decube.machine_plans.types import Order, Work
 
@@ -74,6 +74,15 @@ async def test_a_rollback_leaves_only_a_release_of_the_updater(context: Context)
     assert await upgrading.prepare(context, replace(order, latest_release_ids=())) == "unchanged"
     with pytest.raises(NotFound, match="no previous release"):
         await upgrading.prepare(context, order)
+
+
+async def test_a_server_that_does_not_respond_is_not_dispensable(context: Context) -> None:
+    """A slow server was rebooted without the check of the quorum."""
+    await health.wait_until_dispensable(context, -1)
+    context.installation = Installation(name="m", host="h", roles=("server",))
+    with pytest.raises(Unavailable, match="the cluster may still need it"):
+        await health.wait_until_dispensable(context, -1)
+    await health.wait_until_dispensable(context, -1, may_be_broken=True)
 
 
 async def test_a_machine_names_the_architecture_it_lacks(context: Context, tmp_path: Path) -> None:

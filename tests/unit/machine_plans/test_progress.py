@@ -143,6 +143,13 @@ def test_a_rollback_goes_backwards_also_after_other_plans() -> None:
     ]
 
 
+def test_a_broken_server_is_rolled_back_before_the_working_ones() -> None:
+    """The first server waited for a quorum that only the rollback of the broken one restores."""
+    plan = started("rollback", run(started())[0])
+    report = Report(order_id=plan.order_id, result="succeeded", is_broken=True)
+    assert changes(progress.record(plan, "s2", report, 0)) == ["a b", "executor", "s2", "s1", "s3"]
+
+
 def test_one_plan_runs_at_a_time() -> None:
     with pytest.raises(Conflict, match="decube upgrade --all --status"):
         started("reboot", started())

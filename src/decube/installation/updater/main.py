@@ -75,6 +75,7 @@ class _Updater:
             message=state.message[:MESSAGE_LENGTH_MAX],
             version=product_version(),
             is_server="server" in context.installation.roles,
+            is_broken=context.is_server_broken,
         )
         try:
             assignment = await context.cluster.exchange(report)

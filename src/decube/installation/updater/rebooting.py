@@ -53,9 +53,10 @@ async def apply(context: Context, order: Order) -> Result:
         try:
             await health.wait_until_dispensable(context, order.work.timeout_s)
             await _evacuate(context, order)
-            await asyncio.to_thread(_take_turn, context, order)
             context.say("rebooting")
             await context.confirm(order)
+            # Last, because the confirmation also waits through the failure of another server.
+            await asyncio.to_thread(_take_turn, context, order)
             context.state.checkpoint = read_boot_id()
             context.save()
             await _request_reboot()
@@ -140,7 +141,7 @@ def _pause_executor(context: Context) -> str:
 
 def _take_turn(context: Context, order: Order) -> None:
     """Take the lock that also keeps `decube upgrade` from restarting another server."""
-    server = responding_server(context.layout, context.installation)
+    server = health.own_server(context)
     if server is not None and server.cluster():
         cluster_lock.release(server, context.installation.name)
         cluster_lock.acquire(server, context.installation.name, 2 * order.work.timeout_s)

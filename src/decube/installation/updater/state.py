@@ -55,6 +55,8 @@ class Context:
     log: Callable[[str], None]
     assigned_id: str = ""
     """The order in the cluster's latest response."""
+    is_server_broken: bool = False
+    """As of the preparation of a rollback."""
     responded: asyncio.Event = field(default_factory=asyncio.Event)
 
     def save(self) -> None:

@@ -42,6 +42,8 @@ async def prepare(context: Context, order: Order) -> Result:
     """Get the release, and run all checks without a change. Raises `DecubeError`, `OSError`."""
     if order.work.action == "upgrade":
         await health.wait_until_healthy(context, health.PREPARATION_S_MAX)
+    else:
+        context.is_server_broken = await asyncio.to_thread(health.is_server_broken, context)
     if (options := await _options(context, order, dry_run=True)) is None:
         return "unchanged"
     planned = await asyncio.to_thread(begin_upgrade, context.layout, options, context.log)
@@ -53,7 +55,8 @@ async def apply(context: Context, order: Order) -> Result:
     """Change to the release, or back to the previous one. Raises `DecubeError` and `OSError`."""
     if (options := await _options(context, order, dry_run=False)) is None:
         return "unchanged"
-    await health.wait_until_dispensable(context, order.work.timeout_s)
+    is_rollback = order.work.action == "rollback"
+    await health.wait_until_dispensable(context, order.work.timeout_s, may_be_broken=is_rollback)
     await context.confirm(order)
     context.state.checkpoint = _record_identity(context.layout)
     context.save()
@@ -97,7 +100,10 @@ async def _options(context: Context, order: Order, *, dry_run: bool) -> UpgradeO
     current = _current_id(layout)
     if order.work.action == "rollback":
         if current in order.latest_release_ids and current in context.state.installed:
-            return UpgradeOptions(file=None, timeout_s=timeout_s, dry_run=dry_run)
+            # The quorum can be back in its turn, because a broken server returns first.
+            return UpgradeOptions(
+                file=None, timeout_s=timeout_s, dry_run=dry_run, checks_quorum=not dry_run
+            )
         context.say(f"runs {current}, which the latest upgrade of all machines has not installed")
         return None
     file = _select_file(order)

@@ -59,6 +59,8 @@ class UpgradeOptions:
     """Accepted besides those of the machine, to which they are added after the checks."""
     only_keys: Keys | None = None
     """For a file from the cluster: one of these must have signed it, whatever the machine has."""
+    checks_quorum: bool = True
+    """False only for a dry run that is long before the change."""
 
 
 def require_installation(layout: Layout) -> Installation:
@@ -201,7 +203,7 @@ def _check_upgrade(
     if not upgrade.is_rollback:
         checks.check_services(problems)
         checks.check_space(layout, installation)
-    if server is not None:
+    if server is not None and options.checks_quorum:
         checks.check_quorum(server)
     if advice := checks.check_skew(layout, installation, upgrade.target):
         announce(f"warning: {advice}")
