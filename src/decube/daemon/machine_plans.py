@@ -75,6 +75,17 @@ class MachinePlansPart(Part):
         )
         return (source,)
 
+    async def remove_machine(self, name: str) -> None:
+        """Take a retired machine out of an unfinished plan. Raises `DecubeError`."""
+        if await has_rows(self._store, KeyRange(MACHINE_PLAN_KEY), serializable=False):
+            await self._service.remove_machine(name)
+
+    async def find_running_action(self) -> str:
+        """Return what the machines are doing, such as `reboot`, or "". Raises `DecubeError`."""
+        has_plan = await has_rows(self._store, KeyRange(MACHINE_PLAN_KEY), serializable=False)
+        plan = await self._service.find_running() if has_plan else None
+        return plan.work.action if plan else ""
+
     async def _remove_files(self) -> None:
         while True:
             await self._clock.sleep(_CLEANUP_S)

@@ -106,6 +106,9 @@ class Orchestrator:
         self._drain = Drain()
         is_embedded = node.settings.store.backend == "embedded"
         identity = ClusterIdentity(keyring.identity(), keyring.stored.rotations)
+        registrar = MachineRegistrar(
+            node, store, access, lambda: identity.ca_bundle, self._running_servers
+        )
         try:
             self.files = CredentialFileWriter(data_directory, identity)
             names = (self._host, *_configured_hosts(node.settings))
@@ -117,9 +120,7 @@ class Orchestrator:
                 self._drain,
                 encryption=keyring.kubernetes,
                 server=node,
-                registrar=MachineRegistrar(
-                    node, store, access, lambda: identity.ca_bundle, self._running_servers
-                ),
+                registrar=registrar,
                 node_heartbeat_config=node_heartbeat_config,
                 node_grace_s=settings.node_timeout.seconds,
                 pod_tunnel=settings.pod_tunnel,
@@ -133,7 +134,6 @@ class Orchestrator:
                 ExitCode.CERTIFICATE_UNUSABLE,
                 hint="a file with one line of 32 or more random characters is a secret",
             ) from error
-        self.part.server_hosts = self._server_hosts
         self.connection_details = ConnectionDetailsPart(
             self.part.servers,
             identity,
@@ -149,6 +149,7 @@ class Orchestrator:
         self.images = ImagesPart(node, store, data_directory, self.part)
         self.backups = BackupsPart(node, store, data_directory, self.part, self.files, keyring)
         self.machine_plans = MachinePlansPart(node, store, data_directory, self.part)
+        self._connect_retirements(registrar)
         self._create_listener()
 
     def key_rotation(self, reencrypt_jobs: Callable[[], Awaitable[int]] | None) -> KeyRotationPart:
@@ -164,6 +165,12 @@ class Orchestrator:
                 reencrypt_jobs=reencrypt_jobs,
             )
         )
+
+    def _connect_retirements(self, registrar: MachineRegistrar) -> None:
+        """Let agents and plans learn of retirements, and retirements of old servers."""
+        self.part.server_hosts = self._server_hosts
+        registrar.remover.remove_from_plan = self.machine_plans.remove_machine
+        registrar.remover.list_old_servers = self.part.servers.servers_accepting_retired
 
     def _create_listener(self) -> None:
         """Create the listener of the API, on which servers also read each other's files."""

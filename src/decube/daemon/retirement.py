@@ -19,7 +19,7 @@ from decube.objects.kind import ROOT
 from decube.store.types import Delete, KeyRange, RangeRequest, Txn
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Awaitable, Callable, Collection
 
     from decube.access.authentication.bearer_tokens.service import BearerTokens
     from decube.access.authentication.bearer_tokens.types import Token
@@ -42,6 +42,9 @@ class MachineRemover:
         self._store = store
         self._access = access
         self._clock = clock
+        self.list_old_servers: Callable[[], Collection[str]] = tuple
+        """Returns the running servers whose release locks nobody out."""
+        self.remove_from_plan: Callable[[str], Awaitable[None]] | None = None
 
     async def generation(self, name: str) -> int:
         """Return the generation for the certificate of a machine that joins now."""
@@ -58,6 +61,7 @@ class MachineRemover:
             remaining_servers=len(servers.hosts) - 1 if servers and is_server else 0,
             is_executor=await read_executor_session(self._store, name) is not None,
             tokens=tuple(token.metadata.name for token in await self._tokens_of(name)),
+            old_servers=tuple(server for server in self.list_old_servers() if server != name),
         )
 
     async def lock_out(self, name: str) -> None:
@@ -74,6 +78,9 @@ class MachineRemover:
         if (session := await read_executor_session(self._store, name)) and session.lease:
             with suppress(NotFound):
                 await self._store.lease_revoke(session.lease)
+        # The plan would stop at its silence, or give its orders to a successor.
+        if self.remove_from_plan is not None:
+            await self.remove_from_plan(name)
 
     async def remove_server(self, name: str) -> None:
         """Remove a machine from etcd and from the list of servers, if it is a server."""

@@ -123,6 +123,17 @@ def cancel(plan: Plan, user: str) -> Plan:
     return replace(plan, state="cancelled", reason=f"{user} has cancelled it")
 
 
+def remove_machine(plan: Plan, name: str) -> Plan:
+    """Leave out a retired machine. If its step has no result yet, nothing may follow by itself."""
+    retired = next((machine for machine in plan.machines if machine.name == name), None)
+    if retired is None or plan.state not in ("running", "stopped"):
+        return plan
+    plan = replace(plan, machines=tuple(filter(retired.__ne__, plan.machines)))
+    if plan.state == "running" and plan.step in ("apply", "check") and retired.activity != "idle":
+        return replace(plan, state="stopped", reason=f"{name} was retired during its step")
+    return plan
+
+
 def assignment_of(plan: Plan | None, name: str) -> Assignment:
     """Return what a machine is to do now."""
     if plan is None or plan.state != "running":

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -95,6 +96,18 @@ class MachinePlans:
         except NotFound:
             return progress.assignment_of(None, name)
         return progress.assignment_of(plan, name)
+
+    async def remove_machine(self, name: str) -> None:
+        """Take a retired machine out of an unfinished plan."""
+        with suppress(NotFound, Corrupt):
+            await self._update(lambda plan: progress.remove_machine(plan, name))
+
+    async def find_running(self) -> Plan | None:
+        """Return the plan if machines are working on it."""
+        with suppress(NotFound, Corrupt):
+            plan = await self.get()
+            return plan if plan.state == "running" and plan.step != "upload" else None
+        return None
 
     async def find_file(self, sha256: str, index: int) -> ReleaseFile:
         """Return the file of an unfinished plan that has a chunk."""

@@ -108,6 +108,8 @@ class Retirement(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The ids of the bearer tokens of its users."""
     join_tokens: tuple[str, ...] = ()
     """The ids of the join tokens that admit its name."""
+    old_servers: tuple[str, ...] = ()
+    """The other running servers whose release still accepts its certificates."""
 
     @property
     def is_known(self) -> bool:

@@ -54,6 +54,8 @@ class _ApiServerInfoAndLeaderStatus(msgspec.Struct, frozen=True):
     is_leader: bool
     reserved: ReservedAddressFields = ReservedAddressFields()
     """What Services must leave to this server. Older releases publish none."""
+    rejects_retired: bool = False
+    """Whether it locks retired machines out. Older releases do not."""
 
 
 class PeerApiServerTracker:
@@ -79,6 +81,7 @@ class PeerApiServerTracker:
         self._own_info: ServerInfo | None = None
         self._servers: tuple[ServerInfo, ...] = ()
         self._own_reserved = reserved
+        self._rejecting_retired: set[str] = set()
         self._reserved_by_server: dict[str, ReservedAddressFields] = {}
 
     def set_own_addresses(self, own: ServerAddress, name: str, rest_url: str) -> None:
@@ -98,6 +101,12 @@ class PeerApiServerTracker:
             peer for peer in self._servers if peer.kubernetes_address != own.kubernetes_address
         )
         return own, *others
+
+    def servers_accepting_retired(self) -> list[str]:
+        """Return the running servers of releases that lock nobody out, by name or address."""
+        names = {server.kubernetes_address: server.name for server in self._servers}
+        others = (str(Address(*address)) for address in self._addresses if address != self.own)
+        return [names.get(other, other) for other in others if other not in self._rejecting_retired]
 
     def reserved_addresses(self) -> list[ReservedAddressFields]:
         """Return what each running server reserves, in the same order on all of them."""
@@ -128,7 +137,7 @@ class PeerApiServerTracker:
             if self.own is not None and self._own_info is not None:
                 try:
                     record = _ApiServerInfoAndLeaderStatus(
-                        self._own_info, self._is_leader(), self._own_reserved
+                        self._own_info, self._is_leader(), self._own_reserved, rejects_retired=True
                     )
                     await self._publish_own_address(self.own, record)
                     await self.refresh_cached_server_list()
@@ -179,6 +188,9 @@ class PeerApiServerTracker:
         self._servers = tuple(record.info for record in records.values())
         self._reserved_by_server = {
             record.info.kubernetes_address: record.reserved for record in records.values()
+        }
+        self._rejecting_retired = {
+            record.info.kubernetes_address for record in records.values() if record.rejects_retired
         }
         can_forward = (
             any(lease != self.lease for lease in records)

@@ -28,6 +28,7 @@ from decube.kit.crypto.signing_request import create_signing_request
 from decube.kit.errors import AlreadyExists, Conflict, Denied, Invalid, NotFound, Unauthenticated
 from decube.kube.kinds import SERVICES
 from decube.kube.local_volumes import OnDiskVolumeRecord
+from decube.machine_plans import PLAN_PATH
 from decube.model.joining import JoinRequest, Role
 
 if TYPE_CHECKING:
@@ -207,7 +208,30 @@ def test_only_a_dead_machine_is_replaced_and_only_by_a_server(
         replace("first", "server", for_servers, dry_run=True)
     with pytest.raises(Invalid, match="other servers cannot reach"):
         replace("g", "server", for_servers)
+    owner_of(server).call("POST", "/api/v1/executors/ci/sessions", body={"instance": "1"})
+    with pytest.raises(Conflict, match="is still alive"):
+        replace("ci", "server", for_servers, dry_run=True)
     assert is_accepted(node)
+
+
+def test_it_names_what_it_cannot_lock_out(server: Orchestrator, tmp_path: Path) -> None:
+    """It reported a lock-out although the executor had the credential of another user."""
+    join_node(server, "h", tmp_path / "h")
+    assert "h is retired and locked out" in retire(server, "h", "--yes").stdout
+    owner_of(server).call("POST", "/api/v1/executors/i/sessions", body={"instance": "1"})
+    done = retire(server, "i", "--yes")
+    assert "may not be locked out:\nits executor has no token of its own" in done.stdout
+
+
+def test_the_machine_leaves_an_unfinished_plan(server: Orchestrator) -> None:
+    """The plan waited for it, and a successor with its name would have got its orders."""
+    body = {"instance": "1", "version": "0.4.0"}
+    owner_of(server).call("POST", "/api/v1/executors/j/sessions", body=body)
+    request = {"work": {"action": "reboot"}, "names": ["first", "j"]}
+    assert len(call(server.kubeconfig, "POST", PLAN_PATH, request)["machines"]) == 2
+    assert retire(server, "j", "--yes").returncode == 0
+    (left,) = call(server.kubeconfig, "GET", PLAN_PATH)["machines"]
+    assert left["name"] == "first"
 
 
 def test_it_waits_for_runs_and_warns_about_volumes(server: Orchestrator, tmp_path: Path) -> None:

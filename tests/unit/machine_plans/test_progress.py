@@ -150,6 +150,14 @@ def test_a_broken_server_is_rolled_back_before_the_working_ones() -> None:
     assert changes(progress.record(plan, "s2", report, 0)) == ["a b", "executor", "s2", "s1", "s3"]
 
 
+def test_a_retired_machine_leaves_the_plan_and_lets_no_other_go_ahead() -> None:
+    plan = run(started(), until="apply s2")[0]
+    assert changes(progress.remove_machine(plan, "a")) == ["s2", "s3", "b executor"]
+    stopped = progress.advance(progress.remove_machine(plan, "s2"), 0)
+    assert (stopped.state, stopped.reason) == ("stopped", "s2 was retired during its step")
+    assert changes(progress.resume(stopped, (), "again", 0)) == ["s3", "a b", "executor"]
+
+
 def test_one_plan_runs_at_a_time() -> None:
     with pytest.raises(Conflict, match="decube upgrade --all --status"):
         started("reboot", started())

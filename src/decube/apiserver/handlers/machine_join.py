@@ -125,10 +125,13 @@ class MachineJoinHandler:
         # The client waits after a conflict, until the cluster has noticed a recent death.
         node = await self._listers.get_from_store(NODES, "", name)
         is_ready = node is not None and ready_condition_status(node) == "True"
+        alive = f'"{name}" is still alive: `decube nodes retire {name}` removes a living one'
         if is_ready or self._registrar.is_server_running(name):
-            message = f'"{name}" is still alive: `decube nodes retire {name}` removes a living one'
-            raise StatusError("Conflict", message)
+            raise StatusError("Conflict", alive)
         found = await self._retirements.inspect(name)
+        # The session of a dead server's executor can last much longer than its other signs of life.
+        if found.is_executor and not (found.is_server or found.is_node):
+            raise StatusError("Conflict", alive)
         if not found.is_known:
             raise bad_request(f'no machine is called "{name}": see `decube cluster status`')
         is_gone = name != machine.name and not replace(found, was_retired=False).is_known

@@ -69,6 +69,8 @@ def retire(
         raise Invalid(f'"{name}" is not the name of a machine: {problem}', field="name")
     found, warnings = cluster.run(lambda session: _inspect(session, name, unknown=unknown))
     steps = list(_describe_steps(found, now=now))
+    gaps = list(_describe_gaps(found))
+    warnings += gaps
     for warning in warnings:
         report(f"warning: {warning}")
     if not dry_run:
@@ -77,13 +79,15 @@ def retire(
         cluster.run(lambda session: _retire(session, found, timeout_s, now=now))
     next_steps = ["If the machine still runs, `decube uninstall` there stops its containers."]
     next_steps += [_ROTATION] if found.is_server else []
+    next_steps = [*gaps, *next_steps]
     if output != "table":
         result = {"name": name, "dry_run": dry_run, "steps": steps, "warnings": warnings}
         print_object({**result, "next_steps": next_steps}, output)
     elif dry_run:
         print_line("\n".join(f"would {step}" for step in steps))
     else:
-        print_line("\n".join((f"{name} is retired and locked out.", *next_steps)))
+        outcome = "retired, but may not be locked out:" if gaps else "retired and locked out."
+        print_line("\n".join((f"{name} is {outcome}", *next_steps)))
 
 
 async def _inspect(session: Session, name: str, *, unknown: bool) -> tuple["Retirement", list[str]]:
@@ -116,6 +120,17 @@ async def _inspect(session: Session, name: str, *, unknown: bool) -> tuple["Reti
     if found.is_server and found.remaining_servers == MEMBERS_MIN - 1:
         warnings.append("two servers remain, and neither may fail until a third has joined")
     return found, warnings
+
+
+def _describe_gaps(found: "Retirement") -> Iterator[str]:
+    """Yield the ways in that the retirement cannot close."""
+    if servers := join_abbreviated(found.old_servers, _NAMES_MAX):
+        yield f"servers of an earlier release accept its certificate until their upgrade: {servers}"
+    if found.is_executor and not found.tokens:
+        yield (
+            "its executor has no token of its own: if it uses that of another user, revoke it "
+            "(`decube access tokens list`); without access control, it needs none"
+        )
 
 
 def _describe_lost_pods(pods: Sequence["Pod"]) -> Iterator[str]:
