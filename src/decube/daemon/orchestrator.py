@@ -163,6 +163,7 @@ class Orchestrator:
                 files=self.files,
                 certificates=self.certificates,
                 reencrypt_jobs=reencrypt_jobs,
+                find_running_action=self.machine_plans.find_running_action,
             )
         )
 

@@ -9,6 +9,7 @@ import asyncio
 import json
 import os
 import subprocess
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -18,9 +19,11 @@ from tests.support.installation.small_releases import write_small_release
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.orchestrator.teams import Teams
 from tests.support.tools import require
+from tests.support.waiting import wait_until
 
 from decube.installation.layout import Installation, Layout
 from decube.installation.release_keys import read_key_options
+from decube.installation.server_list import read_server_state
 from decube.installation.updater.connection import ClusterConnection
 from decube.installation.updater.offer import describe_files
 from decube.installation.updater.upgrading import check_trust
@@ -119,6 +122,29 @@ def test_a_restore_does_not_restart_a_plan(teams: Teams, machine: ClusterConnect
     plan = run(teams, "nodes", "reboot", "--status")
     assert (plan["state"], plan["reason"]) == ("stopped", "a restore has set the store back")
     assert run(teams, "nodes", "reboot", "--cancel")["state"] == "cancelled"
+
+
+def test_the_rotation_of_etcds_ca_waits_for_a_plan(tmp_path: Path) -> None:
+    """Both restart servers, and could have stopped two of three at once."""
+    with Orchestrator(tmp_path, DECUBE_STORE_BACKEND="auto", DECUBE_NODE_ID=NAME) as server:
+        server.ensure_started()
+        own = Teams(server)
+
+        def rotation() -> str:
+            keys = run(own, "keyring", "status")["keys"]
+            return str(next(key for key in keys if key["name"] == "etcd-ca"))
+
+        with Cli(environment(own)).start("nodes", "reboot", "--all", "--yes") as command:
+            status = partial(InnerCli(environment(own)), "nodes", "reboot", "--status")
+            wait_until(lambda: "preparing" in status().stdout, "the plan runs", 60)
+            run(own, "keyring", "rotate", "etcd-ca", "--no-wait")
+            wait_until(lambda: "waits for the reboot" in rotation(), "the rotation waits")
+            state = read_server_state(tmp_path / "data")
+            assert state is not None
+            assert not state.other_peer_secret
+            run(own, "nodes", "reboot", "--cancel")
+            command.communicate(timeout=60)
+        wait_until(lambda: "'done'" in rotation(), "the rotation ends", 60)
 
 
 def test_machines_report_only_for_themselves_and_users_have_no_access(teams: Teams) -> None:

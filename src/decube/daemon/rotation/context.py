@@ -29,6 +29,8 @@ class RotationContext:
     files: CredentialFileWriter
     certificates: CertificateRenewer
     reencrypt_jobs: Callable[[], Awaitable[int]] | None
+    find_running_action: Callable[[], Awaitable[str]]
+    """Returns that of the machine plan, such as `reboot`, or ""."""
 
     def running_rotations(self) -> dict[KeyName, Rotation]:
         """Return the rotations that have not ended."""

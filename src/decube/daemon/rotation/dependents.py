@@ -105,18 +105,21 @@ class DependentFinder:
         await tracker.refresh_cached_server_list()
         self._reports = await read_rows(context.store, records.REPORTS, ServerReport)
         servers, found = tracker.cached_running_servers(), []
+        step = "applies the phase"
+        if name == "etcd-ca":
+            action = await context.find_running_action()
+            step = f"waits for the {action} of the machines" if action else "restarts in its turn"
         for server in servers:
             report = self._reports.get(records.report_name(server))
             if report is None:
                 reason = "has not reported yet; if it runs an earlier release, upgrade it"
                 found.append(Dependent("servers", server.name, reason))
             elif report.applied.get(name) != self._rotation.generation:
-                step = "restarts in its turn" if name == "etcd-ca" else "applies the phase"
                 found.append(Dependent("servers", server.name, report.error or step))
         if unnamed := len(tracker.all_addresses()) - len(servers):
             found.append(Dependent("servers", f"{unnamed} more", "run an earlier release"))
         if name == "etcd-ca" and registry is not None:
-            reason = "is down: start it, or remove it with `decube cluster remove`"
+            reason = "is down or a spare: start it, or remove it with `decube cluster remove`"
             down = set(registry.names) - {server.name for server in servers}
             found += [Dependent("servers", server, reason) for server in sorted(down)]
         return found

@@ -172,6 +172,9 @@ class RotationFollower:
             is_complete = applied.keys() >= set(registry.names)
             if not is_complete or behind[:1] != [context.node.settings.node.id]:
                 return False
+        # A plan restarts servers too, and two at once would end the quorum.
+        if await context.find_running_action():
+            return False
         await registry.use_peer_secrets_of(rotation)
         return False
 
