@@ -70,10 +70,12 @@ def test_a_file_from_the_cluster_is_never_unverified(context: Context, tmp_path:
 async def test_a_rollback_leaves_only_a_release_of_the_updater(context: Context) -> None:
     order = Order(id="1", step="prepare", work=Work(action="rollback"), latest_release_ids=("1",))
     assert await upgrading.prepare(context, order) == "unchanged"
-    context.state.installed = ("1",)
+    context.state.record_change("upgrade", "0", "1")
     assert await upgrading.prepare(context, replace(order, latest_release_ids=())) == "unchanged"
     with pytest.raises(NotFound, match="no previous release"):
         await upgrading.prepare(context, order)
+    context.state.record_change("rollback", "1", "0")  # Then root has installed it again.
+    assert await upgrading.prepare(context, order) == "unchanged"
 
 
 async def test_a_server_that_does_not_respond_is_not_dispensable(context: Context) -> None:

@@ -19,9 +19,11 @@ if TYPE_CHECKING:
 
     from decube.installation.layout import Installation, Layout
     from decube.installation.updater.connection import ClusterConnection
+    from decube.machine_plans.types import Action
 
 POLL_S: Final = 2.0
 CLOCK: Final = SystemClock()
+_REMEMBERED_RELEASES: Final = 8
 
 
 class State(msgspec.Struct, kw_only=True):
@@ -34,6 +36,13 @@ class State(msgspec.Struct, kw_only=True):
     """Set just before the change: the boot id, or the identity of the upgrade's old record."""
     installed: tuple[str, ...] = ()
     """The latest releases that the updater has installed. It rolls back no others."""
+
+    def record_change(self, action: Action, origin: str, target: str) -> None:
+        """Remember an installed release, or forget a rolled back one, which root may reinstall."""
+        if action == "upgrade":
+            self.installed = (*self.installed, target)[-_REMEMBERED_RELEASES:]
+        else:
+            self.installed = tuple(filter(origin.__ne__, self.installed))
 
 
 def read_state(layout: Layout) -> State:

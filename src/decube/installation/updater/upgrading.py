@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from decube.machine_plans.types import Order, ReleaseFile, Result
 
 _DOWNLOAD_ATTEMPTS: Final = 10
-_REMEMBERED_RELEASES: Final = 8
 
 
 async def prepare(context: Context, order: Order) -> Result:
@@ -71,8 +70,8 @@ async def finish(context: Context, order: Order) -> Result:
         raise Unavailable("was interrupted before it changed anything")
     upgrade = await asyncio.to_thread(service.follow, context.layout, context.say)
     origin, target = upgrade.origin.id, upgrade.target.id
-    if order.work.action == "upgrade" and _current_id(context.layout) == target:
-        state.installed = (*state.installed, target)[-_REMEMBERED_RELEASES:]
+    if _current_id(context.layout) == target:
+        state.record_change(order.work.action, origin, target)
     if upgrade.outcome == "succeeded":
         context.say(f"runs {target}")
         return "succeeded"
