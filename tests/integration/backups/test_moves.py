@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.integration.backups.test_volumes import describe, fill
+from tests.integration.containers.test_local_volumes import decube
 from tests.support.cli import Cli
 from tests.support.nodes.machines import cluster_of_machines, cut_power, deployment, restore_power
 from tests.support.orchestrator.backups import restic_on_path
@@ -63,6 +64,67 @@ def test_volumes_move_together_without_losing_a_write(db: Writer) -> None:
     wait_until(lambda: not old.exists() and len(listed(db)) == 2, "the old copies are deleted")
     assert {(volume["node"], volume["status"]) for volume in listed(db)} == {(target, "Bound")}
     assert 9 << 20 < max(volume["used_bytes"] for volume in listed(db)) < 10 << 20
+
+
+def test_a_backup_spans_the_nodes_of_its_namespace(db: Writer) -> None:
+    """Each hook waits for the other node's, and the marks show what lay between the hooks."""
+    first, second = db.agents()
+    script = "touch /seen/{0}-$HOSTNAME; until test -e /seen/{0}-db-0 -a -e /seen/{0}-db-1"
+    script = f"{script.format(db.namespace)}; do usleep 50000; done; touch /data/paused"
+    db.kubectl("cordon", first.directory.name)
+    try:
+        db.kubectl("scale", "statefulset/db", "--replicas=2")
+        db.kubectl("rollout", "status", "statefulset/db")
+    finally:
+        db.kubectl("uncordon", first.directory.name)
+    hooks = (f"backups.decube.io/before={script}", "backups.decube.io/after=rm -f /data/paused")
+    db.kubectl("annotate", "pods", "--all", *hooks)
+    nodes = {"data-db-0": first.directory.name, "data-db-1": second.directory.name}
+    backup = db.backups.run("create")
+    assert nodes.items() < {(volume["name"], volume["node"]) for volume in backup["volumes"]}
+
+    copy = f"{db.namespace}-copy"
+    restored = db.backups.run("restore", "--to-namespace", copy)["volumes"]
+    assert nodes.items() < {(volume["name"], volume["node"]) for volume in restored}
+    db.cluster.kubectl("-n", copy, "rollout", "status", "statefulset/db")
+    for pod in ("db-0", "db-1"):
+        assert "paused" in db.cluster.kubectl("-n", copy, "exec", pod, "--", "ls", "/data")
+        assert "paused" not in db.kubectl("exec", pod, "--", "ls", "/data")
+    db.cluster.kubectl("delete", "namespace", copy, "--wait=false")
+
+    db.kubectl("annotate", "pod/db-1", "--overwrite", "backups.decube.io/before=false")
+    partial = db.backups.run("create", is_ok=False)
+    states = {volume["name"]: volume["state"] for volume in partial["volumes"]}
+    assert (states["data-db-0"], states["data-db-1"]) == ("Saved", "Failed")
+
+
+@pytest.mark.slow
+def test_a_snapshot_from_during_a_move_deletes_no_files(db: Writer) -> None:
+    """The restored move discarded its copy of a `Retain` volume, by then the only one."""
+    old = db.files()
+    retain = {"spec": {"persistentVolumeReclaimPolicy": "Retain"}}
+    db.kubectl("patch", "pv", old.name, "-p", json.dumps(retain))
+    db.kubectl("create", "pdb", "db", "--selector=app=db", "--min-available=1")
+    move = db.succeed(*MOVE, "--no-wait", "-o", "name").strip()
+    wait_until(lambda: "disruption budget" in db.backups.text("show", move), "it waits")
+    assert db.cluster.network is not None
+    with db.cluster.network.entered():  # The REST port is on its loopback address.
+        decube(db.cluster, "snapshots", "create", "moving")
+        db.kubectl("delete", "pdb", "db")
+        wait_until(lambda: not old.exists(), "the end of the move", 120)
+        new = db.files()
+        policy = "jsonpath={.spec.persistentVolumeReclaimPolicy}"
+        assert db.kubectl("get", "pv", new.name, "-o", policy) == "Retain"
+        decube(db.cluster, "snapshots", "restore", "moving", "--yes")
+    state = (
+        "--ignore-not-found",
+        "-o",
+        r"jsonpath={.metadata.annotations.volumes\.decube\.io/state}",
+    )
+    wait_until(lambda: db.kubectl("get", "pv", new.name, *state) != "Pending", "the agent's report")
+    db.backups.text("delete", move, "--yes")
+    wait_until(lambda: new.name not in db.kubectl("get", "pv"), "the clean-up")
+    assert (new / "log").exists()
 
 
 @pytest.mark.slow

@@ -48,6 +48,7 @@ if TYPE_CHECKING:
     from decube.kube.api import PersistentVolume, PersistentVolumeClaim, Pod
 
 _IDENTITY: Final = (("impersonate-user", MOVER), ("impersonate-group", "system:masters"))
+_POLICY: Final = "persistentVolumeReclaimPolicy"
 _POLL_S: Final = 0.2
 _BUDGET_S_MAX: Final = 120.0
 _STOP_S_MAX: Final = 120.0
@@ -70,6 +71,7 @@ class _Attempt:
         self._mark = f"{move.id}/{move.attempts}"
         self._copies: dict[MovedVolume, str] = {}
         """The names of the new volumes. They are random, so that no attempt replaces files."""
+        self._policies: dict[MovedVolume, str] = {}
         self._stopped_at_s: float | None = None
 
     async def run(self, progress: ProgressByClaim) -> Move:
@@ -121,6 +123,10 @@ class _Attempt:
             claim = {"kind": "PersistentVolumeClaim", "namespace": self._namespace}
             spec = {**old["spec"], **local_volume_path_and_affinity(node, name)}
             spec |= {"claimRef": {**claim, "name": volume.name}, "hostPath": None}
+            # A snapshot can bring this object back when the copy is in use. With this policy only,
+            # the agent then leaves its generation behind, so that `clean_up` deletes no files.
+            self._policies[volume] = old["spec"][_POLICY]
+            spec[_POLICY] = "Delete"
             await self._api.create(PERSISTENT_VOLUMES, "", {"metadata": metadata, "spec": spec})
 
     async def _copy(self, progress: ProgressByClaim) -> None:
@@ -178,8 +184,9 @@ class _Attempt:
         await self._report("switching the claims")
         present = {"metadata": {"annotations": {STATE: str(VolumeDirectoryState.PRESENT)}}}
         for volume, name in self._copies.items():
-            if not volume.starts_empty:
-                await self._api.patch(PERSISTENT_VOLUMES, "", name, present)
+            policy = {"spec": {_POLICY: self._policies[volume]}}
+            patch = policy if volume.starts_empty else policy | present
+            await self._api.patch(PERSISTENT_VOLUMES, "", name, patch)
         for volume in self._copies:
             await self._change_claim(volume, partial(switch, volume))
         if not await self._wait(self._are_bound, _BIND_S_MAX):
@@ -251,7 +258,7 @@ class _Attempt:
             pods = await self._pods(is_on_target=True)
             return bool(pods) and all(map(is_ready, pods))
 
-        retain = {"spec": {"persistentVolumeReclaimPolicy": "Retain"}}
+        retain = {"spec": {_POLICY: "Retain"}}
         for volume in move.volumes:
             with suppress(NotFound):
                 await self._api.patch(PERSISTENT_VOLUMES, "", volume.source, retain)

@@ -50,8 +50,9 @@ async def clean_up(api: KubernetesClient, namespace: str, is_over: Callable[[str
             with suppress(NotFound):
                 if await _is_named_by_its_claim(api, volume):
                     await change(api, PERSISTENT_VOLUMES, "", name_of(volume), unmark)
-                else:
-                    await delete_with_files(api, name_of(volume))
+                else:  # By its own policy: one with `Retain` may have been in use, and stays.
+                    options = {"preconditions": {"uid": uid_of(volume)}}
+                    await api.delete(PERSISTENT_VOLUMES, "", name_of(volume), options)
 
 
 async def change(
