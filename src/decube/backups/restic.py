@@ -170,4 +170,6 @@ def _error_text(line: bytes) -> str:
     with suppress(ValueError, AttributeError):
         fields = msgspec.json.decode(line)
         text = fields.get("message") or fields.get("error", {}).get("message") or text
-    return " ".join(text.split())[:_ERROR_LENGTH_MAX]
+    text, half = " ".join(text.split()), _ERROR_LENGTH_MAX // 2
+    # The cause follows the path.
+    return text if len(text) <= _ERROR_LENGTH_MAX else f"{text[:half]}...{text[-half:]}"

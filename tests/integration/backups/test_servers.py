@@ -89,7 +89,16 @@ def test_the_next_owner_of_a_name_gets_no_backups(teams: Teams) -> None:
     second = backups_of(teams.add("reused"))
     assert not second.phases()
     assert "has no backup" in second.error("restore", backup)
-    assert backups_of(teams.root, "reused").phases() == {backup: "Succeeded"}
+    root = backups_of(teams.root, "reused")
+    assert root.phases() == {backup: "Succeeded"}
+
+    # An administrator's restore without an id fell back to the other team's backup.
+    size = {"requests": {"storage": "1Mi"}}
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": size, "volumeName": "absent"}
+    assert teams.root.within("reused").create(kinds.PERSISTENT_VOLUME_CLAIMS, "a", spec=spec).is_ok
+    assert "is partial" in second.error("create")
+    assert "no complete backup" in root.error("restore")
+    assert "earlier namespace" in root.run("restore", backup)["notes"][0]
 
 
 def test_a_failing_location_is_a_problem(teams: Teams) -> None:

@@ -11,10 +11,19 @@ from decube.backups.protocol import relative_path
 from decube.backups.retention import expired_backups
 from decube.backups.server import key_files
 from decube.backups.server.backup_plan import BackupPlan, plan_backup
+from decube.backups.server.move_requests import select_backup
 from decube.backups.server.problems import ClusterState, find_problems
-from decube.backups.types import Backup, Retention, Schedule, ScheduleRequest, Volume
+from decube.backups.types import (
+    Backup,
+    MoveRequest,
+    OperationList,
+    Retention,
+    Schedule,
+    ScheduleRequest,
+    Volume,
+)
 from decube.jobs.schedules.recurrence import parse_cron
-from decube.kit.errors import Invalid
+from decube.kit.errors import Invalid, NotFound
 from decube.kube.local_volumes import (
     VolumeDirectoryState,
     local_volume_path_and_affinity,
@@ -108,12 +117,31 @@ def test_a_claim_does_not_get_the_files_of_a_volume_that_it_only_names() -> None
     assert (planned.volumes["data"].state, planned.sources) == ("Failed", {})
 
 
-def test_volumes_that_cannot_be_saved_are_named() -> None:
-    on_host = {"metadata": {"name": "pv"}, "spec": {"hostPath": {}, "claimRef": {"uid": "c"}}}
-    assert plan(persistent=on_host).volumes["data"].state == "Skipped"
-    assert "hostPath volume v is skipped" in plan(pod({"hostPath": {"path": "/srv"}})).errors[0]
-    assert not plan(pod({"hostPath": {"path": "/srv"}}, exclude_volumes="v")).errors
-    assert plan(pod(exclude_volumes="v")).volumes["data"].state == "Excluded"
+@pytest.mark.parametrize("kind", ["csi", "nfs", "hostPath", "local", "iscsi"])
+def test_a_claim_that_cannot_be_saved_is_named(kind: str) -> None:
+    other = {"metadata": {"name": "pv"}, "spec": {kind: {}, "claimRef": {"uid": "c"}}}
+    assert plan(persistent=other).volumes["data"].state == "Skipped"
+
+
+@pytest.mark.parametrize("kind", ["csi", "nfs", "hostPath"])
+def test_a_pod_s_own_volume_is_named(kind: str) -> None:
+    """An inline CSI volume, such as an SMB share, was left out silently."""
+    assert f"{kind} volume v is skipped" in plan(pod({kind: {}})).errors[0]
+    assert not plan(pod({kind: {}}, exclude_volumes="v")).errors
+
+
+def test_a_read_only_source_needs_no_backup() -> None:
+    assert not plan(pod({"csi": {"readOnly": True}}), pod({"nfs": {"readOnly": True}})).errors
+
+
+def test_one_pod_does_not_exclude_the_volume_of_another() -> None:
+    """A Job that only read a database's volume, and excluded it, ended its backups silently."""
+    reader, ended = pod(exclude_volumes="v"), {"status": {"phase": "Succeeded"}}
+    assert plan(reader).volumes["data"].state == "Excluded"
+    assert plan(reader | ended).volumes["data"].state == "Excluded"
+    assert plan(reader, pod() | ended).volumes["data"].state == "Excluded"
+    assert plan(reader, pod()).sources
+    assert plan(reader | ended, pod()).sources
 
 
 @pytest.mark.parametrize(
@@ -148,6 +176,20 @@ def test_a_hook_is_an_array_or_a_script(text: str, command: tuple[str, ...]) -> 
 def test_a_path_stays_in_its_volume(path: str) -> None:
     with pytest.raises(Invalid):
         relative_path(path)
+
+
+def test_a_recovery_takes_an_earlier_namespace_s_backup_only_by_its_id() -> None:
+    """An administrator's recovery gave a team the files of the name's previous owner."""
+    earlier = backup(2, namespace_uid="earlier")
+
+    def select(*backups: Backup, id_: str = "") -> Backup:
+        request = MoveRequest(volume="data", backup=id_)
+        return select_backup(OperationList(operations=[*backups]), request, ["data"], "ns")
+
+    assert select(backup(1), earlier).id == "1"
+    assert select(backup(1, "Failed"), earlier, id_="2") == earlier
+    with pytest.raises(NotFound, match="--backup 2"):
+        select(backup(1, "Failed"), earlier)
 
 
 def test_a_volume_needs_a_recent_backup() -> None:

@@ -137,9 +137,9 @@ class BackupWorker:
         await hooks.run_after()
         limit_s = min((hook.pause_s_max for hook in task.hooks if hook.after), default=None)
         try:
-            failures = await hooks.run_before(task.hooks)
-            blocked = {claim for hook in failures for claim in hook.claims}
             async with asyncio.timeout(limit_s):
+                failures = await hooks.run_before(task.hooks)
+                blocked = {claim for hook in failures for claim in hook.claims}
                 await _wait_for_other_nodes(channel)
                 async with asyncio.TaskGroup() as group:
                     for source in task.volumes:
@@ -182,7 +182,8 @@ class BackupWorker:
                     ),
                 )
         except DecubeError as error:
-            return Volume(name=source.claim, state="Failed", message=error.message)
+            message = error.message.replace(f"{self._mount_point}/", "")
+            return Volume(name=source.claim, state="Failed", message=message)
         except OSError as error:
             message = f"cannot read {path}: {system_reason(error)}"
             return Volume(name=source.claim, state="Failed", message=message)

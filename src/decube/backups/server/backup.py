@@ -12,13 +12,15 @@ from msgspec.structs import replace
 
 from decube.backups.protocol import BackupTask
 from decube.backups.server.backup_plan import BackupPlan, plan_backup
-from decube.backups.server.manifest import Manifest, write_manifest
+from decube.backups.server.manifest import Manifest, find_finished, write_manifest
 from decube.backups.server.nodes import ProgressByClaim, run_on_nodes
 from decube.kit.errors import NotFound
 from decube.kit.tasks import run_all
 from decube.kube.kinds import NAMESPACES, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
 from decube.kube.metadata import name_of, uid_of
+from decube.transfer.copies import manifest_of
 from decube.transfer.export import plan_export
+from decube.transfer.items import CLAIM, Key
 from decube.transfer.reading import read_inventory
 
 if TYPE_CHECKING:
@@ -29,6 +31,8 @@ if TYPE_CHECKING:
 
 async def take_backup(context: BackupContext, backup: Backup, progress: ProgressByClaim) -> Backup:
     """Return the finished backup. Raises `DecubeError` if nothing can be restored from it."""
+    if finished := await find_finished(context, backup):
+        return finished
     namespace, items = backup.namespace, list[dict[str, Any]]()
     with context.api() as api:
         if uid_of(await api.get(NAMESPACES, "", namespace)) != backup.namespace_uid:
@@ -39,7 +43,7 @@ async def take_backup(context: BackupContext, backup: Backup, progress: Progress
         plan = plan_backup(claims, {name_of(volume): volume for volume in volumes}, pods)
         await run_all(
             _save_volumes(context, backup, plan, progress),
-            _read_objects(api, namespace, items, plan.errors),
+            _read_objects(api, namespace, items, plan),
         )
     results = tuple(plan.volumes.values())
     failed = [volume for volume in results if volume.state in ("Failed", "Skipped")]
@@ -85,13 +89,17 @@ async def _save_volumes(
 
 
 async def _read_objects(
-    api: KubernetesClient, namespace: str, items: list[dict[str, Any]], errors: list[str]
+    api: KubernetesClient, namespace: str, items: list[dict[str, Any]], plan: BackupPlan
 ) -> None:
     """Add the objects of a namespace, and the cluster-scoped ones that they need."""
     inventory = await read_inventory(api, [namespace])
-    errors += [f"cannot read {note.subject}: {note.reason}" for note in inventory.gaps()]
+    plan.errors += [f"cannot read {note.subject}: {note.reason}" for note in inventory.gaps()]
     originals = {item.key: item for item in inventory.items}
-    for manifest in plan_export(inventory, [namespace]).manifests:
+    export = plan_export(inventory, [namespace])
+    # A deleted claim stays while its pod runs. An export omits it, but its files need it.
+    claims = {Key(CLAIM, namespace, s.claim) for own in plan.sources.values() for s in own}
+    omitted = [manifest_of(originals[key], ()) for key in sorted(claims & export.excluded.keys())]
+    for manifest in (*export.manifests, *omitted):
         # Helm and `decube deploy` could not change fields that the restore would own instead.
         managers = [
             entry for entry in originals[manifest.key].managers if "subresource" not in entry

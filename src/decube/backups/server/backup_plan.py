@@ -24,7 +24,7 @@ from decube.kube.pods import all_containers, is_terminal, pvc_name_of_pod_volume
 from decube.kube.volumes import storage_class_of
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
 
     from decube.kube.api import PersistentVolume, PersistentVolumeClaim, Pod
 
@@ -54,10 +54,17 @@ def needs_no_backup(claim: PersistentVolumeClaim) -> bool:
     return is_ephemeral or annotations_of(claim).get(names.EXCLUDE) == "true"
 
 
-def claims_excluded_by(pod: Pod) -> set[str]:
-    """Return the claims that a pod's annotation excludes."""
-    excluded = _words(annotations_of(pod).get(names.EXCLUDE_VOLUMES, ""))
-    return {claim for volume, claim in _claims_of(pod).items() if volume in excluded}
+def claims_excluded_by(pods: Iterable[Pod]) -> set[str]:
+    """Return the claims that pods of a namespace exclude, and that no other pod still needs."""
+    excluded, needed = set[str](), set[str]()
+    for pod in pods:
+        listed = _words(annotations_of(pod).get(names.EXCLUDE_VOLUMES, ""))
+        for volume, claim in _claims_of(pod).items():
+            if volume in listed:
+                excluded.add(claim)
+            elif not is_terminal(pod):
+                needed.add(claim)
+    return excluded - needed
 
 
 def plan_backup(
@@ -67,11 +74,11 @@ def plan_backup(
 ) -> BackupPlan:
     """Plan the backup of a namespace's claims. `volumes` are by name."""
     plan, directories, invalid = BackupPlan(), dict[str, str](), dict[str, str]()
-    excluded = {claim for pod in pods for claim in claims_excluded_by(pod)}
+    excluded = claims_excluded_by(pods)
     for pod in pods:
         if is_terminal(pod) or not (node := pod["spec"].get("nodeName")):
             continue
-        plan.errors += _skipped_host_paths(pod)
+        plan.errors += _skipped_inline_volumes(pod)
         try:
             hook, own_directories = _parse_annotations(pod)
         except Invalid as error:
@@ -129,7 +136,7 @@ def _without_files_to_save(
     return None
 
 
-def _skipped_host_paths(pod: Pod) -> list[str]:
+def _skipped_inline_volumes(pod: Pod) -> list[str]:
     excluded = _words(annotations_of(pod).get(names.EXCLUDE_VOLUMES, ""))
     written = {
         mount["name"]
@@ -141,8 +148,10 @@ def _skipped_host_paths(pod: Pod) -> list[str]:
         f"pod {name_of(pod)}: its {kind} volume {volume['name']} is skipped: exclude it with "
         f"{names.EXCLUDE_VOLUMES}"
         for volume in pod["spec"].get("volumes", ())
-        for kind in ("hostPath", "nfs")
-        if kind in volume and volume["name"] in written and volume["name"] not in excluded
+        if volume["name"] in written and volume["name"] not in excluded
+        if not (volume.get("csi") or volume.get("nfs") or {}).get("readOnly")
+        for kind in _SOURCES
+        if kind in volume
     ]
 
 

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 import msgspec
+from msgspec.structs import replace
 
 from decube.backups.repositories import MANIFEST_FILE
 from decube.backups.types import Backup
-from decube.kit.errors import Corrupt
+from decube.kit.errors import Corrupt, DecubeError
 
 if TYPE_CHECKING:
     from decube.backups.server.context import BackupContext
@@ -42,3 +44,23 @@ async def read_manifest(context: BackupContext, repository: Repository, snapshot
         return msgspec.json.decode(content, type=Manifest)
     except ValueError as error:
         raise Corrupt(f"the snapshot {snapshot[:8]} is no backup of this release") from error
+
+
+async def find_finished(context: BackupContext, backup: Backup) -> Backup | None:
+    """Return a backup as the location has it, if an earlier run with its id has finished.
+
+    The restore of a snapshot brings back rows and schedules from before that run. Another run would
+    hide its files behind today's.
+    """
+    known = {row.manifest for row in await context.records.backups(backup.namespace)}
+    for server in context.servers():
+        with suppress(DecubeError):  # A damaged old manifest must not prevent new backups.
+            repository = context.repository(backup.namespace, "objects", server)
+            if (await repository.list("snapshots")).keys() <= known:
+                continue
+            listed = await context.restic(repository, "read", "snapshots", f"--tag={backup.id}")
+            for snapshot in msgspec.json.decode(listed):
+                found = (await read_manifest(context, repository, snapshot["id"])).backup
+                location = context.location.url
+                return replace(found, manifest=snapshot["id"], server=server, location=location)
+    return None

@@ -34,7 +34,7 @@ async def request_move(service: BackupService, scope: Scope, request: MoveReques
                 f"the move {other.id} has not ended: see `decube backups show {other.id}`"
             )
     if request.from_backup:
-        backup = _select_backup(await service.list(scope), request, plan.volumes)
+        backup = select_backup(await service.list(scope), request, plan.volumes, scope.uid)
     saved = {volume.name: volume for volume in backup.volumes} if backup else {}
     move = Move(
         **await service.new_fields(scope),
@@ -76,8 +76,13 @@ async def _read_state(api: KubernetesClient, namespace: str) -> ClusterState:
     )
 
 
-def _select_backup(listed: OperationList, request: MoveRequest, claims: Collection[str]) -> Backup:
-    """Return the last backup with all the volumes, so that their files fit together."""
+def select_backup(
+    listed: OperationList, request: MoveRequest, claims: Collection[str], namespace_uid: str
+) -> Backup:
+    """Return the last backup with all the volumes, so that their files fit together.
+
+    That of an earlier namespace needs its id: the name may have been another team's.
+    """
     if INCOMPLETE in listed.warnings and not request.backup:
         raise Unavailable(INCOMPLETE)
     for backup in listed.operations:
@@ -89,7 +94,12 @@ def _select_backup(listed: OperationList, request: MoveRequest, claims: Collecti
             states = [volume.state for volume in backup.volumes if volume.name in claims]
             is_complete = len(states) == len(claims) and {*states} <= {"Saved", "Empty", "Excluded"}
             if is_complete and "Saved" in states:
-                return backup
+                if request.backup or backup.namespace_uid == namespace_uid:
+                    return backup
+                raise NotFound(
+                    f"only an earlier namespace of this name has a backup of {min(claims)}: if it "
+                    f"had the same application, use --backup {backup.id}"
+                )
     subject = f"the backup {request.backup} lacks" if request.backup else "no backup has"
     remedy = "; ".join(listed.warnings) or "see `decube backups list`"
     raise NotFound(f"{subject} the files of {' and '.join(claims)}: {remedy}")

@@ -47,7 +47,10 @@ def find_problems(state: ClusterState) -> list[Problem]:
         backups[backup.namespace].append(backup)
     problems = [problem for rows in backups.values() for problem in _repository_problems(rows)]
     local = {name_of(volume) for volume in state.volumes if is_local_path_volume(volume)}
-    excluded = {(namespace_of(pod), name) for pod in state.pods for name in claims_excluded_by(pod)}
+    pods = defaultdict(list)
+    for pod in state.pods:
+        pods[namespace_of(pod)].append(pod)
+    excluded = {(key, name) for key, own in pods.items() for name in claims_excluded_by(own)}
     claims = defaultdict(list)
     for claim in state.claims:
         is_excluded = needs_no_backup(claim) or (namespace_of(claim), name_of(claim)) in excluded

@@ -144,6 +144,7 @@ class VolumeRestorer:
             raise Conflict(f"the claim {name} is being deleted: restore again when it is gone")
         if claim is None or (volume is None and self._is_unused(claim)):
             self._storage_class(saved, claim)
+            self._require_request_fits_new_volume(name)
             self._destinations.append(_Destination(saved, name, self._node_for(saved), claim, None))
             return
         if volume is None or (volume["spec"].get("claimRef") or {}).get("uid") != uid_of(claim):
@@ -170,6 +171,16 @@ class VolumeRestorer:
         else:
             message = "it exists, and keeps its files: --overwrite replaces them"
             self.results[name] = replace(saved, node=node, state="Kept", message=message)
+
+    def _require_request_fits_new_volume(self, name: str) -> None:
+        request = self._request
+        if request.paths and not request.to_volume:  # Its pods would start on these files alone.
+            raise Conflict(
+                f"the claim {name} has no volume: restore all of it without --path, or name a new "
+                "claim with --to-volume"
+            )
+        if request.to_path:
+            raise Invalid(f"--to-path needs a volume that exists, and {name} has none")
 
     def _is_unused(self, claim: PersistentVolumeClaim) -> bool:
         """Return whether a claim has never had files: it is new, or a failed restore's."""

@@ -102,6 +102,8 @@ class BackupService:
                 f"the backup {backup.id} is partial ({backup.errors[0]}): restore single volumes, "
                 "or use --allow-partial, with which the missing ones start empty"
             )
+        if scope.uid not in ("", backup.namespace_uid):
+            warnings += (f"the backup is of an earlier namespace with the name {scope.namespace}",)
         restore = Restore(
             **await self.new_fields(scope),
             request=replace(request, backup=backup.id),
@@ -179,6 +181,9 @@ class BackupService:
                 raise Conflict(f"the backup {backup_id} is {backups[0].phase}")
         elif INCOMPLETE in listed.warnings:
             raise Unavailable(INCOMPLETE)
+        else:  # An earlier namespace of this name may have been another team's.
+            uid = next((backup.namespace_uid for backup in backups if backup.is_restorable), "")
+            backups = [backup for backup in backups if backup.namespace_uid == uid]
         for backup in backups:
             has_volume = any(v.name == volume and v.state == "Saved" for v in backup.volumes)
             is_complete = bool(backup_id) or backup.phase == "Succeeded"
