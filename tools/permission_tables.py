@@ -57,6 +57,10 @@ if TYPE_CHECKING:
 _NOTHING: Final = cast("Any", None)
 """The store and the server: declarations use neither."""
 _LABEL: Final = "rbac.authorization.k8s.io/aggregate-to-{}"
+_MOVE: Final = (
+    *("create backups/move.decube", "get backups.decube"),
+    *("update persistentvolumeclaims", "delete pods"),
+)
 
 COMMANDS: Final[Mapping[str, tuple[str, ...]]] = {
     "status": ("get nodeinfo.decube", "list executors.decube", "list snapshots.decube"),
@@ -132,6 +136,17 @@ COMMANDS: Final[Mapping[str, tuple[str, ...]]] = {
     "snapshots restore": ("get snapshots.decube", "create snapshots/restore.decube"),
     "snapshots download": ("get snapshots.decube", "get snapshots/archive.decube"),
     "snapshots upload": ("get snapshots.decube", "create snapshots/archive.decube"),
+    "backups create": ("create backups.decube", "get backups.decube"),
+    "backups list": ("list backups.decube",),
+    "backups show": ("get backups.decube",),
+    "backups restore": ("create backups/restore.decube", "get backups.decube", "create pods"),
+    "backups verify": ("create backups/verify.decube", "get backups.decube"),
+    "backups delete": ("delete backups.decube", "get backups.decube"),
+    "backups schedule": ("list backups/schedule.decube",),
+    "backups schedule CRON": ("update backups/schedule.decube", "list backups/schedule.decube"),
+    "backups schedule --off": ("delete backups/schedule.decube", "list backups/schedule.decube"),
+    "volumes move": _MOVE,
+    "volumes recover": (*_MOVE, "create backups/restore.decube"),
     "kv get": ("list keys.decube", "get keys.decube"),
     "kv del": ("deletecollection keys.decube",),
     "kv compact": ("create compactions.decube",),
@@ -238,7 +253,8 @@ A route that can watch needs the verb `watch` for that. `decube kv` uses the etc
 API only to find it. An executor needs no role: its token authorizes calls for its own name.
 `decube jobs run --wait` also needs what `jobs logs` needs, and a job can be
 [restricted to groups](../start/jobs.md#who-may-run-a-job). Commands such as `decube get` need the
-permissions for the Kubernetes objects that they read and change.
+permissions for the Kubernetes objects that they read and change, and so does
+[`decube backups restore`](../operate/application-backups.md#permissions).
 """
 
 

@@ -79,6 +79,7 @@ class BackupsPart(Part):
             parse_cron=_parse_cron,
             kubeconfig=self._files.kubeconfig,
             ca_pem=lambda: self._files.identity.ca_bundle,
+            namespace_bytes_max=settings.backup_bytes_max,
             directory=self._data_directory.absolute() / "backup-runs",
         )
         self._is_used.set()

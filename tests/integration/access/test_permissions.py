@@ -255,6 +255,8 @@ OTHERWISE_TESTED = (
     "jobs reject",
     # They need the orchestrator; test_matrix.py has their routes.
     *("keyring status", "keyring rotate", "keyring finish"),
+    # They need it too; tests/integration/backups has their permissions.
+    *(name for name in COMMANDS if name.startswith(("backups ", "volumes "))),
     # After a denial, these use the etcd port.
     *("kv get", "kv del", "kv compact", "kv alarm list", "kv alarm disarm"),
 )

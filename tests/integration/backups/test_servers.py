@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 from contextlib import ExitStack
 from typing import TYPE_CHECKING
@@ -11,6 +12,7 @@ from tests.support.orchestrator.backups import Backups, restic_on_path
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.orchestrator.teams import Teams
 from tests.support.waiting import wait_until
+from tools.permission_tables import COMMANDS, permission_in
 from tools.servers import EtcdProcess
 
 from decube.kube import kinds
@@ -128,6 +130,48 @@ def test_a_restored_namespace_has_its_schedule_again(teams: Teams) -> None:
     assert "@yearly" in backups.text("schedule")
 
 
+@pytest.mark.parametrize("name", [name for name in COMMANDS if name.startswith("backups ")])
+def test_a_command_needs_no_more_than_the_manual_lists(teams: Teams, name: str) -> None:
+    user = name.replace(" --", "-").replace(" ", "-").lower()
+    root = teams.add_ordinary_namespace(user)
+    rules = [
+        {"verbs": [needed.verb], "resources": [needed.resource], "apiGroups": [needed.group]}
+        for needed in map(permission_in, COMMANDS[name])
+    ]
+    role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": user}
+    subjects = [{"kind": "User", "name": user}]
+    backup = backups_of(root).run("create")["id"]
+    backups_of(root).run("schedule", "@yearly")
+    assert root.create(kinds.ROLES, user, rules=rules).is_ok
+    assert root.create(kinds.ROLE_BINDINGS, user, roleRef=role, subjects=subjects).is_ok
+    backups = Backups(teams.server, user, teams.run("access", "tokens", "create", user))
+    words = name.replace("CRON", "@yearly").split()[1:]
+    backups.text(*words, *{"show": [backup], "delete": [backup, "--yes"]}.get(words[0], ()))
+
+
+def test_a_namespace_cannot_exceed_its_quota(tmp_path: Path) -> None:
+    settings = {"DECUBE_SNAPSHOT_BACKUP_BYTES_MAX": "100000"}
+    with restic_on_path(tmp_path), Orchestrator(tmp_path, **settings) as server:
+        server.ensure_started()
+        backups, file = Backups(server, "shop"), tmp_path / "random"
+
+        def add(namespace: str, name: str) -> None:
+            file.write_bytes(os.urandom(60_000))
+            server.kubectl("-n", namespace, "create", "configmap", name, f"--from-file={file}")
+
+        for namespace in ("shop", "shop-2"):
+            server.kubectl("create", "namespace", namespace)
+            add(namespace, "first")
+        Backups(server, "shop-2").run("create")
+        first = backups.run("create")["id"]
+        server.kubectl("-n", "shop", "delete", "configmap", "first")
+        add("shop", "second")
+        assert "snapshot.backup_bytes_max" in backups.error("create")
+        backups.run("verify")
+        backups.text("delete", first, "--yes")
+        backups.run("create")
+
+
 def test_the_secret_and_the_location_are_enough(tmp_path: Path) -> None:
     def server(name: str, secret: str) -> Orchestrator:
         (tmp_path / name).mkdir()
@@ -228,7 +272,11 @@ def test_without_a_shared_location_servers_read_the_backups_of_others(tmp_path: 
         assert (old["server"], new["server"]) == ("a", "b")
         backups.run("verify", new["id"])
         first.ensure_started()
-        wait_until(lambda: backups.phases()[old["id"]] == "Succeeded", "the other server", 60)
+        options = ("--kubeconfig", str(second.kubeconfig))
+        wait_until(
+            lambda: not backups.cli("backups", "list", *options).stderr, "the other server", 60
+        )
+        wait_until(lambda: backups.phases()[old["id"]] == "Succeeded", "its backup", 60)
         backups.run("restore", old["id"], "--to-namespace", "copy")
         assert "settings" in second.kubectl("get", "configmaps", "-n", "copy")
         backups.text("delete", old["id"], "--yes")

@@ -246,6 +246,8 @@ KEY_TESTS = {
     "snapshot.retention_count": f"{SNAPSHOTS}::test_the_schedule_keeps_the_configured_number",
     "snapshot.anonymous_count_max": "integration/access/test_anonymous_snapshots.py::"
     "test_a_script_without_a_token",
+    "snapshot.backup_bytes_max": "integration/backups/test_servers.py::"
+    "test_a_namespace_cannot_exceed_its_quota",
     "snapshot.anonymous_bytes_max": "integration/access/test_anonymous_snapshots.py::"
     "test_the_size_of_anonymous_snapshots_is_limited",
     "snapshot.anonymous_retention": "integration/access/test_anonymous_snapshots.py::"

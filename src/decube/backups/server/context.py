@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import math
 from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass, field
 from http import HTTPStatus
@@ -72,6 +73,7 @@ class BackupContext:
     parse_cron: Callable[[str, str], CronSchedule]
     kubeconfig: Path
     ca_pem: Callable[[], str]
+    namespace_bytes_max: int
     directory: Path
     _sessions: dict[bytes, Session] = field(default_factory=dict)
 
@@ -105,7 +107,8 @@ class BackupContext:
         """Offer a repository on the Kubernetes port during a block. Raises `DecubeError`."""
         now, token = self.clock.now(), RandomIds().token()
         password, key_id = await repository.unlock(self.secrets(), now, creates=mode == "append")
-        session = Session(repository, mode, self.records, self.is_leader)
+        room_bytes = await self._room_bytes(repository) if mode == "append" else math.inf
+        session = Session(repository, mode, self.records, self.is_leader, room_bytes)
         self._sessions[_digest(token)] = session
         try:
             yield session, RepositoryAccess(token, password, key_id, self.ca_pem())
@@ -113,6 +116,13 @@ class BackupContext:
             del self._sessions[_digest(token)]
             with suppress(DecubeError):  # The leader removes them before it prunes.
                 await delay_cancellation(session.close(), _CLOSE_S_MAX)
+
+    async def _room_bytes(self, repository: Repository) -> float:
+        """Return what the two repositories of its namespace may still grow by."""
+        if not self.namespace_bytes_max:
+            return math.inf
+        files = await repository.files.list_objects(repository.folder.rpartition("/")[0])
+        return self.namespace_bytes_max - sum(file.size_bytes for file in files)
 
     async def restic(
         self, repository: Repository, mode: Mode, *arguments: str, content: bytes = b""

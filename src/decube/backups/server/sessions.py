@@ -35,9 +35,11 @@ class Session:
         mode: Mode,
         records: BackupRecords,
         is_leader: Callable[[], bool],
+        room_bytes: float,
     ) -> None:
         self.repository = repository
         self._mode, self._records, self._is_leader = mode, records, is_leader
+        self._room_bytes = room_bytes
         self._locks: set[str] = set()
         self._failures = 0
         self._failure: asyncio.Future[DecubeError] = asyncio.get_running_loop().create_future()
@@ -84,6 +86,7 @@ class Session:
             await self._records.add_lock(key)
         elif self._mode == "append":
             await asyncio.to_thread(self._require_free_space)
+            pieces = self._counted(pieces)
         await self.repository.write(key, pieces)
         if self._is_closed and kind == "locks":
             await self.repository.files.delete([key])
@@ -101,6 +104,16 @@ class Session:
         self._is_closed = True
         for key in list(self._locks):
             await self._delete(key)
+
+    async def _counted(self, pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+        async for piece in pieces:
+            self._room_bytes -= len(piece)
+            if self._room_bytes < 0:
+                raise Exhausted(
+                    "the backups of this namespace would exceed snapshot.backup_bytes_max: delete "
+                    "some, also the failed ones"
+                )
+            yield piece
 
     async def _delete(self, key: str) -> None:
         await self.repository.files.delete([key])

@@ -63,6 +63,12 @@ class SnapshotSettings(Section, frozen=True, kw_only=True):
             "room. Until then, the new one is rejected. With 0, none is ever deleted."
         ),
     ] = parse_duration("0s")
+    backup_bytes_max: Annotated[
+        int,
+        integer_setting(
+            "Size in the location at which the backups of a namespace fail. 0: no limit.", least=0
+        ),
+    ] = 0
     compression: Annotated[
         bool, Meta(description="Whether snapshots are compressed with zstd.")
     ] = True
