@@ -98,6 +98,7 @@ class BackupsPart(Part):
             admits=lambda user: user.name != ANONYMOUS.name,
             interval_s=_POLL_S,
             is_namespaced=True,
+            needs_roles=True,
         )
         return (source,)
 

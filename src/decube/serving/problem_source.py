@@ -20,7 +20,8 @@ class ProblemSource:
     `find` only reads, works on every server whether it leads or not, and raises if it cannot tell.
     It is called at most once in `interval_s`, and only while somebody asks. A user needs
     `permission` to see the result, and must pass `admits` while access control is off. If it
-    `is_namespaced`, that permission in a namespace shows the problems of that namespace.
+    `is_namespaced`, that permission in a namespace shows the problems of that namespace. If
+    it `needs_roles`, the permission counts also while access control is off.
 
     Alerts evaluate a source on the leader, or on every server if it `is_local`. A source that can
     forget a problem, as in a restart, confirms with `is_over` that a missing one has ended.
@@ -32,6 +33,7 @@ class ProblemSource:
     admits: Callable[[User], bool] = lambda _user: True
     interval_s: float = 1.0
     is_namespaced: bool = False
+    needs_roles: bool = False
     is_local: bool = False
     is_over: Callable[[Problem], Awaitable[bool]] | None = None
 

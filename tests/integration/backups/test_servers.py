@@ -109,6 +109,9 @@ def test_a_failing_location_is_a_problem(teams: Teams) -> None:
     obstacle.write_text("a file")
     assert str(obstacle) in backups_of(member).error("create")
     assert reasons(member) == ["BackupFailed"]
+    # In guarded mode each team saw it, and with it the output of another team's hooks.
+    assert not reasons(teams.add("neighbour"))
+    assert "BackupFailed" in reasons(teams.root)
     obstacle.unlink()
     backups_of(member).run("create")
 

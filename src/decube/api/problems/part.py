@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from decube.access.control import AccessControl, AlwaysOnGuard
 from decube.api.problems.rest import ProblemRoutes
 from decube.api.problems.service import Problems
 from decube.kit.clock import SystemClock
@@ -13,17 +14,18 @@ from decube.serving.rest.routing import RestRoutes, RestStreams
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.access.guard import Guard
     from decube.serving.problem_source import ProblemSource
 
 
 class ProblemsPart(Part):
     """Serves `/api/v1/problems`."""
 
-    def __init__(self, own: Iterable[ProblemSource], parts: Iterable[Part], guard: Guard) -> None:
+    def __init__(
+        self, own: Iterable[ProblemSource], parts: Iterable[Part], guard: AccessControl
+    ) -> None:
         """`own` are the sources of the server itself, whose problems come first."""
         sources = [*own, *(source for part in parts for source in part.problem_sources())]
-        self._service = Problems(sources, guard, SystemClock())
+        self._service = Problems(sources, guard, SystemClock(), AlwaysOnGuard(guard))
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:
         """Return the routes that list and watch problems."""

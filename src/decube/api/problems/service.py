@@ -68,9 +68,15 @@ class _EvaluationKey(NamedTuple):
 class Problems:
     """The problems of a server. Those of equal severity are in the order of `sources`."""
 
-    def __init__(self, sources: Iterable[AnyProblemSource], guard: Guard, clock: Clock) -> None:
+    def __init__(
+        self,
+        sources: Iterable[AnyProblemSource],
+        guard: Guard,
+        clock: Clock,
+        always_on_guard: Guard | None = None,
+    ) -> None:
         self._sources = tuple(sources)
-        self._guard = guard
+        self._guard, self._always_on_guard = guard, always_on_guard or guard
         self._clock = clock
         self._shared = {
             source: SharedEvaluation(source.name, source.find, source.interval_s, clock)
@@ -151,8 +157,9 @@ class Problems:
         return (problem for problem in problems if allows(problem.namespace))
 
     def _allows(self, user: User, source: ProblemSource, namespace: str) -> bool:
+        guard = self._always_on_guard if source.needs_roles else self._guard
         try:
-            self._guard.check(user, Attributes(source.permission, namespace))
+            guard.check(user, Attributes(source.permission, namespace))
         except (Denied, Unauthenticated):
             return False
         return True
