@@ -6,8 +6,9 @@ from typing import TYPE_CHECKING
 
 import msgspec
 import pytest
+from tests.unit.agent.runtime.test_plan import instance, sandbox
 
-from decube.agent.monitoring.last_logs import read_last_lines
+from decube.agent.monitoring.last_logs import LastLogRecorder, read_last_lines
 from decube.agent.monitoring.outbox import Outbox
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Invalid, Unavailable
@@ -25,6 +26,21 @@ def test_the_last_lines_are_whole_and_continue_from_a_rotated_file(tmp_path: Pat
     (tmp_path / "0.log.1").write_bytes(b"t0 stdout F %b\nt1 stdout P long \n" % (b"x" * 70_000))
     log.write_bytes(b"t2 stdout F line\nt3 stderr F \nt4 stdout P no end\nt5 std")
     assert read_last_lines(log, 1 << 16) == (("t1", "long line"), ("t3", ""), ("t4", "no end"))
+
+
+async def test_an_orphan_is_as_old_as_its_sandbox(tmp_path: Path) -> None:
+    """A late restart made it seem to belong to a new namespace of its name, which got its log."""
+    (directory := tmp_path / "shop_web_u" / "a").mkdir(parents=True)
+    (directory / "0.log").write_text("t0 stdout F private\n")
+    recorder, created = LastLogRecorder("one", tmp_path, tmp_path, ManualClock()), []
+    pod = {"metadata": {"namespace": "shop", "name": "web", "uid": "u"}, "spec": {"containers": []}}
+
+    async def post(body: bytes) -> None:
+        created.append(msgspec.json.decode(body)["pod"]["created_s"])
+
+    await recorder.record(pod, [instance("a", created_ns=10**18)], "", [sandbox()])
+    await recorder.outbox.deliver(post, set())
+    assert created == [0]
 
 
 async def test_reports_outlive_an_outage_and_a_restart_but_expire(tmp_path: Path) -> None:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
-    from decube.containers.types import ContainerInstance
+    from decube.containers.types import ContainerInstance, Sandbox
     from decube.kit.clock import Clock
     from decube.kube.api import Pod
 
@@ -49,8 +49,17 @@ class LastLogRecorder:
         self._log_root = log_root
         self._clock = clock
 
-    async def record(self, pod: Pod, instances: Sequence[ContainerInstance], failure: str) -> None:
-        """Report a pod, unless it has no output."""
+    async def record(
+        self,
+        pod: Pod,
+        instances: Sequence[ContainerInstance],
+        failure: str,
+        sandboxes: Sequence[Sandbox] = (),
+    ) -> None:
+        """Report a pod, unless it has no output.
+
+        Servers compare its age with its namespace's. An orphan has only that of its `sandboxes`.
+        """
         directory = pod_log_directory(pod, self._log_root)
         names = [container["name"] for container in pod["spec"]["containers"]]
         ordered = sorted(instances, key=lambda instance: _relevance(instance, names, failure))
@@ -59,13 +68,14 @@ class LastLogRecorder:
             return
         owner, labels = controller_of(pod), labels_of(pod)
         has_few_labels = sum(map(len, (*labels, *labels.values()))) <= _LABELS_LENGTH_MAX
+        times_ns = [item.created_ns for item in instances] + [box.created_ns for box in sandboxes]
         deleted = DeletedPod(
             namespace=namespace_of(pod),
             name=name_of(pod),
             uid=uid_of(pod),
             node=self._node,
             workload=workload_of(pod),
-            created_s=creation_time_s(pod, min(item.created_ns for item in instances) / _NANO),
+            created_s=creation_time_s(pod, min(times_ns) / _NANO),
             deleted_s=self._clock.unix_s(),
             failure=failure,
             containers=tuple(logs),

@@ -156,7 +156,7 @@ class TerminatingPodSyncer:
             (self._status.final_state or state).containers,
         )
         failure = f"{request.reason}: {request.message}" if request else self._failure_before_stop
-        await self._node.last_logs.record(self._worker.pod, instances, failure)
+        await self._node.last_logs.record(self._worker.pod, instances, failure, state.sandboxes)
         for sandbox in state.sandboxes:
             await self._node.runtime.remove_sandbox(sandbox.id)
         self._node.remove_pod_logs_and_cached_state(self._worker.pod)
