@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from functools import cached_property, partial
+from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.access.authorization.types import GROUP as RBAC_GROUP
-from decube.access.users import ADMINISTRATORS, ANONYMOUS, User
+from decube.access.users import ANONYMOUS, User
 from decube.apiserver.auth.access_control import ApiServerAccessControl
 from decube.apiserver.auth.escalation import RbacEscalationChecker
 from decube.apiserver.auth.node_authorizer import NodeAuthorizer
-from decube.apiserver.auth.signers import CERTIFICATES_GROUP
+from decube.apiserver.auth.write_checks import attach_write_checks
 from decube.apiserver.flow_control.filter import FlowControlFilter
 from decube.apiserver.handlers.deletes import DeleteHandler, EvictionHandler
 from decube.apiserver.handlers.diagnosis import WHY_PATH, ObjectHealthDiagnosisHandler
@@ -439,17 +438,8 @@ class Router:
     ) -> WriteOptions:
         """Parse a write's options, and attach callbacks such as the RBAC escalation check."""
         options = parse_write_options(target, request.query, request.header(b"user-agent"))
-        options.user = user
         request.write_options = options
-        options.authorize_create = lambda: self.access.authorize(
-            user, target._replace(verb="create")
-        )
-        if target.kind.group == RBAC_GROUP and ADMINISTRATORS not in user.groups:
-            options.authorize_grant = partial(self._escalation.authorize, user, target.name)
-        elif target.kind.group == CERTIFICATES_GROUP:
-            options.authorize_grant = partial(self.access.signers.authorize_write, user, target)
-        elif target.kind.group_resource == "secrets":
-            options.authorize_grant = partial(self.access.authorize_join_token_secret_write, user)
+        attach_write_checks(options, user, target, self.access, self._escalation)
         return options
 
     def _route_write_request(

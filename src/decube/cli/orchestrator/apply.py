@@ -1,7 +1,5 @@
 """`decube apply`: server-side apply of manifests, and the same for jobs."""
 
-import json
-from base64 import b64encode
 from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
 from itertools import zip_longest
@@ -225,7 +223,9 @@ async def apply_manifest(
     api: "KubernetesClient", manifest: Manifest, *, force: bool, dry_run: bool
 ) -> "Object":
     """Apply one manifest with server-side apply, and return the resulting object."""
-    obj = _without_string_data(manifest.obj) if manifest.is_secret else manifest.obj
+    from decube.plans.manifests import without_string_data
+
+    obj = without_string_data(manifest.obj) if manifest.is_secret else manifest.obj
     if manifest.crd is not None:
         if dry_run:
             return obj  # The server cannot validate a kind that it does not serve.
@@ -253,18 +253,6 @@ async def apply_manifest(
         raise
 
 
-def _without_string_data(secret: "Object") -> "Object":
-    """Move `stringData` into `data`: the server would never remove a key that it has moved."""
-    moved = {**secret}
-    if not (texts := moved.pop("stringData", None)):
-        return secret
-    try:
-        encoded = {key: b64encode(text.encode()).decode() for key, text in texts.items()}
-        return {**moved, "data": {**(secret.get("data") or {}), **encoded}}
-    except (AttributeError, TypeError, UnicodeError):
-        return secret  # The server names the wrong field.
-
-
 def _is_namespace_missing(error: DecubeError) -> bool:
     return isinstance(error, NotFound) and error.details.get("resource") == "namespaces"
 
@@ -288,6 +276,8 @@ async def _wait_until_established(api: "KubernetesClient", crd: Manifest) -> Non
 
 def describe_apply_result(old: "Object | None", new: "Object") -> str:
     """Return `created`, `configured` or `unchanged`. New owners of fields are no change."""
+    from decube.plans.manifests import comparable_json
+
     if old is None:
         return "created"
     return "unchanged" if comparable_json(old) == comparable_json(new) else "configured"
@@ -297,21 +287,6 @@ def _describe_job_result(old: "Object | None", new: "Object") -> str:
     if old is None:
         return "created"
     return "unchanged" if definition_of(old) == definition_of(new) else "configured"
-
-
-def comparable_json(obj: "Object") -> str:
-    """Encode an object without the server's metadata. Keys are sorted, as their order varies."""
-    from decube.kube.metadata import LAST_APPLIED_ANNOTATION
-
-    server_set = ("managedFields", "resourceVersion", "generation", "uid", "creationTimestamp")
-    metadata = {name: value for name, value in obj["metadata"].items() if name not in server_set}
-    annotations = metadata.pop("annotations", None)
-    if isinstance(annotations, dict):
-        annotations = {**annotations}
-        annotations.pop(LAST_APPLIED_ANNOTATION, None)
-    if annotations:
-        metadata["annotations"] = annotations
-    return json.dumps({**obj, "metadata": metadata}, sort_keys=True)
 
 
 def error_with_manifest_source(error: DecubeError, manifest: Manifest) -> DecubeError:

@@ -31,7 +31,7 @@ from decube.store.types import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterable
+    from collections.abc import AsyncIterator, Callable, Iterable
 
     from decube.kit.clock import Clock
     from decube.kube.kinds import ObjectT, ResourceKind
@@ -65,6 +65,9 @@ class ObjectLister:
     ) -> None:
         """With `tunnels`, calls to in-cluster webhooks go through the node agent (kubelet)."""
         self.tunnels = tunnels
+        self.may_call_webhook: Callable[[ResourceKind, str, bool], bool] | None = None
+        """Selects the admission webhooks of a plan, which get only dry runs. It is called with the
+        kind and name of a webhook's configuration, and whether the webhook supports dry runs."""
         self._store = store
         self._watch_caches = watch_caches
         self._clock = clock

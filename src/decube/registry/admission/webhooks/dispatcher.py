@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
+import msgspec
 import structlog
 
 from decube.kit.offload import offload
@@ -137,6 +138,13 @@ class WebhookDispatcher:
         is_mutating: bool,
     ) -> AdmissionResponse | None:
         """Return a webhook's response, or None for an ignored failure. Raises `StatusError`."""
+        if (may_call := self._listers.may_call_webhook) is not None:
+            is_safe = webhook.source.get("sideEffects") in _DRY_RUN_SAFE
+            configurations = self._mutating if is_mutating else self._validating
+            if not may_call(configurations.kind, webhook.key[0], is_safe):
+                return None
+            options = msgspec.structs.replace(attributes.options, is_dry_run=True)
+            attributes = msgspec.structs.replace(attributes, options=options)
         if attributes.options.is_dry_run and webhook.source.get("sideEffects") not in _DRY_RUN_SAFE:
             raise bad_request(f'admission webhook "{webhook.name}" does not support dry run')
         try:
@@ -225,7 +233,7 @@ class _WebhookLister:
         guard: Guard,
     ) -> None:
         self._guard = guard
-        self._kind = kind
+        self.kind = kind
         self._listers = listers
         self._configurations: list[
             MutatingWebhookConfiguration | ValidatingWebhookConfiguration
@@ -235,7 +243,7 @@ class _WebhookLister:
 
     async def list_webhooks(self, kind: ResourceKind) -> list[_WebhookWithMatcher]:
         """Return the webhooks with a rule for a kind, cached until a configuration changes."""
-        configurations = await self._listers.list_objects(self._kind)
+        configurations = await self._listers.list_objects(self.kind)
         if configurations is not self._configurations:
             webhooks = [
                 self._new_webhook((name_of(configuration), index), source)

@@ -1,0 +1,321 @@
+"""Makes the changes of a plan as their user, through the API's authorization and admission."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from typing import TYPE_CHECKING, Final, cast
+
+import msgspec
+
+from decube.access.users import User
+from decube.apiserver.auth.write_checks import attach_write_checks
+from decube.apiserver.handlers.deletes import EvictionHandler
+from decube.apiserver.handlers.scale import ScaleHandler
+from decube.apiserver.http.request_info import ResourceRequest
+from decube.kit.text import count_of
+from decube.kube import kinds
+from decube.kube.errors import StatusError, bad_request, ignore_status, not_found
+from decube.kube.metadata import annotations_of, key_of, uid_of
+from decube.kube.pods import MIRROR_ANNOTATION
+from decube.plan_sandbox.machines import new_nodes
+from decube.plan_sandbox.subjects import new_subject
+from decube.plans.manifests import comparable_json, without_string_data
+from decube.plans.types import (
+    AddMachines,
+    Apply,
+    Change,
+    Delete,
+    Drain,
+    Entry,
+    LoseMachine,
+    Scale,
+    Subject,
+)
+from decube.registry.apply import server_side_apply
+from decube.registry.decoding import decode_request_object
+from decube.registry.options import DeleteOptions, WriteOptions
+from decube.registry.scale import to_scale_subresource
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from decube.kube.kinds import ResourceKind
+    from decube.kube.metadata import Object, ObjectKey
+    from decube.plan_sandbox.control_plane import ControlPlane
+    from decube.plan_sandbox.tracking import ClusterTracker
+    from decube.plans.types import Category, Identity, Severity
+
+_DRAIN_S_MAX: Final = 600
+_DRAIN_RETRY_S: Final = 5
+_BETWEEN_CHANGES_S: Final = 0.002
+_ESTABLISH_S: Final = 0.5
+_FIRST_KINDS: Final = ("Namespace", "CustomResourceDefinition")
+_BUDGET_PREFIX: Final = "The disruption budget "
+
+
+class ChangeMaker:
+    """Makes changes one by one. `entries` has their direct results; a rejection stops no other."""
+
+    def __init__(self, plane: ControlPlane, tracker: ClusterTracker, identity: Identity) -> None:
+        self.entries: list[Entry] = []
+        self._plane, self._tracker = plane, tracker
+        self._user = User(
+            name=identity.name,
+            groups=identity.groups,
+            uid=identity.uid,
+            extra=tuple(identity.extra.items()),
+            method="internal",
+        )
+        self._index = 0
+        self._subject = new_subject(kinds.NODES)
+
+    async def make(self, changes: Sequence[Change]) -> None:
+        """Make the changes in their order, but Namespaces and definitions first."""
+        await self._plane.authorizer.wait_until_ready()
+        for self._index, change in sorted(  # noqa: B020
+            enumerate(changes), key=lambda item: not _comes_first(item[1])
+        ):
+            try:
+                await self._make(change)
+            except StatusError as error:
+                self._record("rejected", "harm", error.reason, f"is rejected: {error.message}")
+            await asyncio.sleep(_BETWEEN_CHANGES_S)
+
+    async def _make(self, change: Change) -> None:
+        match change:
+            case Apply():
+                await self._apply(change)
+            case Delete():
+                await self._delete(change)
+            case Scale():
+                await self._scale(change)
+            case Drain():
+                await self._drain(change.node)
+            case LoseMachine():
+                self._require_node(change.node, "get")
+                self._tracker.lose_node(change.node)
+                self._record("node", "info", "Lost", "is lost")
+            case AddMachines():
+                await self._add_machines(change)
+
+    def _record(self, category: Category, severity: Severity, reason: str, message: str) -> None:
+        entry = Entry(
+            subject=self._subject,
+            category=category,
+            severity=severity,
+            reason=reason,
+            message=message,
+            change=self._index,
+        )
+        self.entries.append(entry)
+
+    def _authorize(self, target: ResourceRequest) -> WriteOptions:
+        """Return the options of a write that the user may make. Raises `StatusError`."""
+        plane, options = self._plane, WriteOptions(manager="decube", subresource=target.subresource)
+        plane.access.authorize(self._user, target)
+        attach_write_checks(options, self._user, target, plane.access, plane.escalation)
+        return options
+
+    async def _apply(self, change: Apply) -> None:
+        manifest, plane = change.manifest, self._plane
+        metadata = manifest.get("metadata")
+        metadata = {**metadata} if isinstance(metadata, dict) else {}
+        api_version, kind_name = str(manifest.get("apiVersion")), str(manifest.get("kind"))
+        namespace, name = str(metadata.get("namespace") or "default"), metadata.get("name")
+        group = api_version.rpartition("/")[0]
+        self._subject = Subject(kind=kind_name, resource="", group=group, name=str(name or ""))
+        kind = plane.caches.catalogue.resolve_group_version_kind(api_version, kind_name)
+        if kind is None and plane.settings.is_foreign:
+            self._record("object", "warning", "NotPlanned", "is of a kind that DeCube lacks")
+            return
+        if kind is None or "patch" not in kind.verbs:
+            raise StatusError("NotFound", f"the cluster has no kind {kind_name} in {api_version}")
+        if not isinstance(name, str) or not name:
+            raise bad_request("metadata.name is missing")
+        if not kind.is_namespaced:
+            namespace = ""
+            metadata.pop("namespace", None)
+        self._subject = new_subject(kind, namespace, name)
+        options = self._authorize(ResourceRequest(kind, "patch", namespace, name))
+        options.manager, options.is_forced = change.field_manager, change.force_conflicts
+        options.validation = "Strict"
+        manifest = {**manifest, "metadata": metadata}
+        if plane.settings.is_foreign:
+            manifest = self._without_unknown_fields(kind, manifest)
+        await plane.caches.wait_until_synced(kind)
+        old = plane.get(kind, namespace, name)
+        await self._send_apply(kind, (namespace, name), manifest, options)
+        new = plane.get(kind, namespace, name)
+        if old is None or new is None or comparable_json(old) != comparable_json(new):
+            reason = "Created" if old is None else "Configured"
+            self._record("object", "info", reason, f"is {reason.lower()}")
+            for warning in dict.fromkeys(options.warnings):
+                self._record("object", "warning", "AdmissionWarning", warning)
+            self._note_operator(kind)
+        if old is None and _comes_first(change):
+            await asyncio.sleep(_ESTABLISH_S)
+
+    async def _send_apply(
+        self, kind: ResourceKind, key: ObjectKey, manifest: Object, options: WriteOptions
+    ) -> None:
+        registry = self._plane.registry
+        if kind is kinds.SECRETS and (moved := without_string_data(manifest)) is not manifest:
+            with ignore_status("Conflict"):  # `stringData` replaces the values of other managers.
+                await server_side_apply(registry, kind, key, moved, options)
+                return
+        await server_side_apply(registry, kind, key, manifest, options)
+
+    def _without_unknown_fields(self, kind: ResourceKind, manifest: Object) -> Object:
+        options = WriteOptions(validation="Warn")
+        known = decode_request_object(kind, manifest, options)
+        if not options.warnings:
+            return manifest
+        message = f"is planned without what DeCube does not know: {', '.join(options.warnings)}"
+        self._plane.unknowns.add(self._subject, "UnknownFields", message)
+        return cast("Object", _only_fields_of(known, manifest))
+
+    def _note_operator(self, kind: ResourceKind) -> None:
+        if kind.custom is not None:
+            message = "is a custom resource: the plan lacks what its operator would do"
+            self._plane.unknowns.add(self._subject, "OperatorNotRun", message)
+        elif kind is kinds.CRON_JOBS:
+            self._plane.unknowns.add(self._subject, "LaterRuns", "has runs that are not planned")
+
+    def _resolve(self, change: Delete | Scale, verb: str) -> ResourceRequest:
+        group, resource, name = change.group, change.resource, change.name
+        self._subject = Subject(kind=resource, resource=resource, group=group, name=name)
+        versions = self._plane.caches.catalogue.versions_of_resource(group, resource)
+        if not versions or verb not in versions[0].verbs:
+            raise StatusError("NotFound", f"the cluster cannot {verb} {resource}")
+        namespace = (change.namespace or "default") if versions[0].is_namespaced else ""
+        self._subject = new_subject(versions[0], namespace, name)
+        return ResourceRequest(versions[0], verb, namespace, name)
+
+    async def _delete(self, change: Delete) -> None:
+        target = self._resolve(change, "delete")
+        options = DeleteOptions(propagation_policy=change.propagation)
+        await self._plane.registry.delete(
+            target.kind, *target.key, options, self._authorize(target)
+        )
+        self._record("object", "info", "Deleted", "is deleted")
+        if target.kind.custom is not None:
+            self._note_operator(target.kind)
+
+    async def _scale(self, change: Scale) -> None:
+        target = self._resolve(change, "patch")._replace(subresource="scale")
+        options, registry, kind = self._authorize(target), self._plane.registry, target.kind
+        if "scale" not in kind.subresources:
+            raise bad_request(f"{kind.resource} cannot be scaled")
+        old = to_scale_subresource(await registry.get(kind, *target.key), kind.custom)["spec"]
+        patch = msgspec.json.encode({"spec": {"replicas": change.replicas}})
+        handler = ScaleHandler(registry, self._plane.clock)
+        await handler.update(target, patch, "application/merge-patch+json", options)
+        if old["replicas"] != change.replicas:
+            message = f"is scaled from {old['replicas']} to {change.replicas}"
+            self._record("object", "info", "Scaled", message)
+            self._note_operator(kind)
+
+    def _require_node(self, name: str, verb: str) -> WriteOptions:
+        self._subject = new_subject(kinds.NODES, "", name)
+        options = self._authorize(ResourceRequest(kinds.NODES, verb, "", name))
+        if self._plane.get(kinds.NODES, "", name) is None:
+            raise not_found(kinds.NODES, name)
+        return options
+
+    async def _add_machines(self, change: AddMachines) -> None:
+        self._subject = new_subject(kinds.NODES)
+        self._authorize(ResourceRequest(kinds.NODES, "list"))
+        nodes = new_nodes(change, list(self._plane.objects(kinds.NODES)), self._plane.clock.now())
+        for node in nodes:
+            await self._plane.registry.create(kinds.NODES, node, WriteOptions())
+        self._record("node", "info", "Added", f"get {count_of(len(nodes), 'new machine')}")
+
+    async def _drain(self, node: str) -> None:
+        options, plane = self._require_node(node, "patch"), self._plane
+        self._authorize(ResourceRequest(kinds.PODS, "list"))
+        revision = plane.store.revision
+        await plane.registry.update(
+            kinds.NODES,
+            ("", node),
+            lambda old: {**old, "spec": {**old.get("spec", {}), "unschedulable": True}},
+            options,
+        )
+        is_changed, pods = plane.store.revision != revision, self._pods_to_evict(node)
+        waiting, blocked = dict(pods), dict[ObjectKey, StatusError]()
+        for waited_s in itertools.count(step=_DRAIN_RETRY_S):
+            blocked = await self._evict(waiting)
+            waiting = {key: pods[key] for key in blocked}
+            left = [key for key, uid in pods.items() if self._uid_of_pod(key) == uid]
+            if not left or waited_s >= _DRAIN_S_MAX:
+                break
+            await asyncio.sleep(_DRAIN_RETRY_S)
+        if left:
+            self._record("node", "harm", "DrainBlocked", "cannot be drained: pods stay on it")
+            self._record_blocked_evictions(node, blocked)
+        elif is_changed or pods:
+            self._record("node", "info", "Drained", "is drained")
+
+    def _uid_of_pod(self, key: ObjectKey) -> str:
+        pod = self._tracker.pods.get(kinds.PODS.key(*key))
+        return pod.uid if pod else ""
+
+    def _pods_to_evict(self, node: str) -> dict[ObjectKey, str]:
+        pods = (
+            self._plane.get(kinds.PODS, *kinds.PODS.parse_key(key))
+            for key, pod in self._tracker.pods.items()
+            if pod.node == node and pod.workload.kind != "DaemonSet"
+        )
+        return {
+            key_of(pod): uid_of(pod)
+            for pod in pods
+            if pod and MIRROR_ANNOTATION not in annotations_of(pod)
+        }
+
+    async def _evict(self, pods: dict[ObjectKey, str]) -> dict[ObjectKey, StatusError]:
+        """Try to evict each pod, and return the errors. Raises `StatusError` if it is forbidden."""
+        plane, errors = self._plane, {}
+        handler = EvictionHandler(plane.keys, plane.registry, plane.clock)
+        for key, uid in pods.items():
+            target = ResourceRequest(kinds.PODS, "create", *key, "eviction")
+            options = self._authorize(target)
+            try:
+                with ignore_status("NotFound", "Conflict"):
+                    eviction = {"deleteOptions": {"preconditions": {"uid": uid}}}
+                    await handler.handle(target, eviction, options)
+            except StatusError as error:
+                errors[key] = error
+        return errors
+
+    def _record_blocked_evictions(self, node: str, errors: dict[ObjectKey, StatusError]) -> None:
+        blockers = {}
+        for (namespace, name), error in errors.items():
+            cause = next(iter(error.details.get("causes", ())), {}).get("message", "")
+            if cause.startswith(_BUDGET_PREFIX):
+                budget, _, why = cause.removeprefix(_BUDGET_PREFIX).partition(" ")
+                blockers[new_subject(kinds.POD_DISRUPTION_BUDGETS, namespace, budget)] = why
+            else:
+                blockers[new_subject(kinds.PODS, namespace, name)] = error.message
+        self.entries += (
+            Entry(
+                subject=subject,
+                category="budget",
+                severity="harm",
+                reason="EvictionBlocked",
+                message=f"blocks the drain of {node}: {why}",
+            )
+            for subject, why in blockers.items()
+        )
+
+
+def _comes_first(change: Change) -> bool:
+    return isinstance(change, Apply) and change.manifest.get("kind") in _FIRST_KINDS
+
+
+def _only_fields_of(known: object, sent: object) -> object:
+    """Return what was sent, without the fields that decoding has dropped."""
+    if isinstance(sent, dict) and isinstance(known, dict):
+        return {name: _only_fields_of(known[name], sent[name]) for name in sent if name in known}
+    if isinstance(sent, list) and isinstance(known, list):
+        return list(map(_only_fields_of, known, sent))
+    return sent

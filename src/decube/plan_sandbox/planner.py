@@ -1,0 +1,193 @@
+"""Makes a plan: loads the copy, starts the control plane, and forks it.
+
+    load, start ─┬─ changes, until rest ─┬─ outcome
+                 │                       └─ for each machine: its loss, until rest
+                 └─ no changes, for the same virtual time ─ outcome
+
+The forks share the work of loading, and of the controllers' first pass over all objects.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+from datetime import datetime
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from decube.kit.clock import SystemClock
+from decube.kit.errors import Invalid
+from decube.kit.text import count_of
+from decube.kube import kinds
+from decube.kube.metadata import name_of, namespace_of
+from decube.kube.nodes import ready_condition_status
+from decube.plan_sandbox import comparison
+from decube.plan_sandbox.changes import ChangeMaker
+from decube.plan_sandbox.control_plane import ControlPlane
+from decube.plan_sandbox.forks import run_in_fork
+from decube.plan_sandbox.loading import ClusterLoader
+from decube.plan_sandbox.memory_store import MemoryStore
+from decube.plan_sandbox.nodes import SimulatedNodes
+from decube.plan_sandbox.outcome import Outcome, OutcomeReader
+from decube.plan_sandbox.subjects import new_subject, subject_of
+from decube.plan_sandbox.tracking import ClusterTracker
+from decube.plans.types import Entry, MachineLoss, Report, Subject, verdict_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from decube.plans.types import PlanRequest
+
+_WARM_UP_S: Final = 0.5
+_REST_S: Final = 330.0
+"""This long without a write is rest. Pods tolerate a lost node for 300 s."""
+_VIRTUAL_S_MAX: Final = 2 * 3600.0
+
+
+class _ChangedFork(msgspec.Struct, kw_only=True):
+    """What the fork with the changes returns. `outcome` is None if they have changed nothing."""
+
+    results: list[Entry]
+    outcome: Outcome | None
+    unknowns: list[Entry]
+    losses: list[MachineLoss]
+    end_s: float
+    virtual_s: float
+    is_settled: bool
+
+
+def make_plan(
+    loop: asyncio.AbstractEventLoop, request: PlanRequest, objects: Iterable[bytes]
+) -> Report:
+    """Return the report on a request. Raises `Invalid` and `ForkFailed`."""
+    if request.survive not in (0, 1):
+        raise Invalid(f"a plan can try the loss of 1 machine at a time, not {request.survive}")
+    store = MemoryStore()
+    loader = ClusterLoader(store, is_foreign=request.settings.is_foreign)
+    gc.disable()  # Loading makes no garbage, but many objects that each collection would visit.
+    loader.load_built_in(objects)
+    plane, tracker = loop.run_until_complete(start_sandbox(store, loader, request))
+    gc.freeze()
+    gc.enable()
+    return _Planner(loop, request, plane, tracker).plan(loader)
+
+
+async def start_sandbox(
+    store: MemoryStore, loader: ClusterLoader, request: PlanRequest
+) -> tuple[ControlPlane, ClusterTracker]:
+    """Start the control plane and the nodes on a store that has the built-in objects."""
+    await loader.reserve_addresses()
+    now = datetime.fromisoformat(request.now) if request.now else SystemClock.now()
+    plane = ControlPlane(store, request, now)
+    await plane.caches.definitions.cache.wait_until_loaded()
+    loader.load_custom(plane.caches.catalogue)
+    tracker = ClusterTracker(plane)
+    plane.start_task(SimulatedNodes(plane, tracker).run(), "simulated-nodes")
+    await plane.start_controllers()
+    await asyncio.sleep(_WARM_UP_S)
+    plane.raise_if_task_failed()
+    return plane, tracker
+
+
+class _Planner:
+    """Runs the forks one after the other. A process forks only while its loop is not running."""
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        request: PlanRequest,
+        plane: ControlPlane,
+        tracker: ClusterTracker,
+    ) -> None:
+        self._run, self._time = loop.run_until_complete, loop.time
+        self._request, self._plane, self._tracker = request, plane, tracker
+
+    def plan(self, loader: ClusterLoader) -> Report:
+        reader, unknowns = OutcomeReader(self._plane, self._tracker), self._plane.unknowns
+        unknowns.entries.clear()
+        fork = run_in_fork(partial(self._change, reader), _ChangedFork)
+        self._run(asyncio.sleep(fork.end_s - self._time()))
+        self._plane.raise_if_task_failed()
+        baseline = self._run(reader.read(is_complete=True))
+        changed = fork.outcome or baseline
+        entries = [*fork.results, *comparison.new_entries(changed, baseline)]
+        unknowns.entries = {
+            (entry.subject, entry.reason): entry
+            for entry in fork.unknowns
+            if entries or (entry.subject, entry.reason) not in unknowns.entries
+        }
+        self._note_assumptions(entries)
+        for (group, kind), count in loader.skipped.items():
+            message = f"DeCube cannot read {count_of(count, 'object')} of the kind {kind}"
+            unknowns.add(Subject(kind=kind, resource=kind, group=group), "UnknownKind", message)
+        return Report(
+            verdict=verdict_of(entries, fork.losses),
+            revision=self._request.revision,
+            entries=entries,
+            existing=comparison.existing_problems(changed, baseline),
+            unknowns=list(unknowns.entries.values()),
+            capacity=comparison.compare_capacity(changed, baseline),
+            losses=fork.losses,
+            is_settled=fork.is_settled,
+            virtual_s=round(fork.virtual_s, 1),
+        )
+
+    def _change(self, reader: OutcomeReader) -> _ChangedFork:
+        start_s, maker = self._time(), ChangeMaker(self._plane, self._tracker, self._request.user)
+        self._run(maker.make(self._request.changes))
+        is_settled = self._run(self._wait_until_rest())
+        is_changed = bool(maker.entries)
+        fork = _ChangedFork(
+            results=maker.entries,
+            outcome=self._run(reader.read(is_complete=True)) if is_changed else None,
+            unknowns=list(self._plane.unknowns.entries.values()),
+            losses=[],
+            end_s=self._time(),
+            virtual_s=self._tracker.last_write_s - start_s if is_changed else 0,
+            is_settled=is_settled,
+        )
+        if self._request.survive:
+            fork.losses = self._lose_each_machine()
+        return fork
+
+    async def _wait_until_rest(self) -> bool:
+        """Return whether the cluster has come to rest in time."""
+        end_s = self._time() + _VIRTUAL_S_MAX
+        rest_s = max(_REST_S, 2 * self._plane.settings.node_grace_s)
+        while (wait_s := min(self._tracker.last_write_s + rest_s, end_s) - self._time()) > 0:
+            await asyncio.sleep(wait_s)
+            self._plane.raise_if_task_failed()
+        return self._time() < end_s
+
+    def _lose_each_machine(self) -> list[MachineLoss]:
+        baseline = self._run(OutcomeReader(self._plane, self._tracker).read(is_complete=False))
+        return [
+            run_in_fork(partial(self._lose, name_of(node), baseline), MachineLoss)
+            for node in self._plane.objects(kinds.NODES)
+            if ready_condition_status(node) == "True"
+            and name_of(node) not in self._plane.lost_nodes
+        ]
+
+    def _lose(self, node: str, baseline: Outcome) -> MachineLoss:
+        reader = OutcomeReader(self._plane, self._tracker)
+        self._tracker.lose_node(node)
+        self._run(self._wait_until_rest())
+        outcome = self._run(reader.read(is_complete=False))
+        return MachineLoss(node=node, entries=comparison.entries_of_loss(outcome, baseline))
+
+    def _note_assumptions(self, entries: list[Entry]) -> None:
+        unknowns, workloads = self._plane.unknowns, set()
+        for entry in entries:
+            if entry.pod_counts.keys() & {"start", "replace", "move"}:
+                pods = new_subject(kinds.PODS, entry.subject.namespace)
+                message = "new containers are assumed to be pulled, to start and to become ready"
+                unknowns.add(pods, "ReadinessAssumed", message)
+            if entry.pod_counts:
+                workloads.add((entry.subject.kind, entry.subject.namespace, entry.subject.name))
+        for autoscaler in self._plane.objects(kinds.HORIZONTAL_POD_AUTOSCALERS):
+            target = autoscaler["spec"]["scaleTargetRef"]
+            if (target["kind"], namespace_of(autoscaler), target["name"]) in workloads:
+                subject = subject_of(kinds.HORIZONTAL_POD_AUTOSCALERS, autoscaler)
+                unknowns.add(subject, "LoadUnknown", "may choose other replicas under real load")

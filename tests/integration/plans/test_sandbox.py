@@ -1,0 +1,246 @@
+"""The engine of `decube plan`, as the child process that a server starts."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from typing import Any
+
+import pytest
+
+from decube.kit.errors import Exhausted
+from decube.plans.process import run_sandbox
+from decube.plans.types import (
+    AddMachines,
+    Apply,
+    Change,
+    ClusterSettings,
+    Delete,
+    Drain,
+    Entry,
+    Identity,
+    LoseMachine,
+    PlanRequest,
+    Report,
+    SandboxLimits,
+    Scale,
+)
+from tests.support.plan_clusters import NOW, Object, manifest, new_cluster, service, workload
+
+
+def database() -> Object:
+    stateful_set = workload("db", 1, kind="StatefulSet")
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    stateful_set["spec"]["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": claim}]
+    return stateful_set
+
+
+def shop() -> list[Object]:
+    local = manifest(
+        "storage.k8s.io/v1",
+        "StorageClass",
+        "local",
+        provisioner="decube.io/local",
+        volumeBindingMode="WaitForFirstConsumer",
+    )
+    local["metadata"]["annotations"] = {"storageclass.kubernetes.io/is-default-class": "true"}
+    pod = {"restartPolicy": "Never", "containers": [{"name": "main", "image": "a:1"}]}
+    schedule = {"schedule": "* * * * *", "jobTemplate": {"spec": {"template": {"spec": pod}}}}
+    target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
+    scaling = {"scaleTargetRef": target, "maxReplicas": 9}
+    return [
+        local,
+        workload("web", 3),
+        service("web"),
+        database(),
+        service("db"),
+        manifest("v1", "Secret", "key", stringData={"a": "b"}),
+        manifest("batch/v1", "CronJob", "tick", spec=schedule),
+        manifest("autoscaling/v2", "HorizontalPodAutoscaler", "web", spec=scaling),
+    ]
+
+
+@pytest.fixture(scope="module")
+def cluster() -> list[bytes]:
+    return new_cluster(3, shop())
+
+
+def plan(objects: list[bytes], *changes: Change | Object, **fields: Any) -> Report:
+    made = [Apply(manifest=change) if isinstance(change, dict) else change for change in changes]
+    return asyncio.run(run_sandbox(PlanRequest(changes=made, now=NOW, **fields), objects))
+
+
+def lines(entries: list[Entry], *categories: str) -> list[str]:
+    return sorted(
+        f"{entry.subject} {entry.message}"
+        for entry in entries
+        if not categories or entry.category in categories
+    )
+
+
+def node_of_database(objects: list[bytes]) -> str:
+    pod = next(obj for obj in map(json.loads, objects) if obj["metadata"]["name"] == "db-0")
+    return str(pod["spec"]["nodeName"])
+
+
+def test_applying_what_is_there_is_no_change(cluster: list[bytes]) -> None:
+    report = plan(cluster, *shop())
+    assert (report.verdict, report.entries, report.existing) == ("no-change", [], [])
+
+
+def test_rollout_in_progress_is_not_blamed_on_another_change() -> None:
+    slow = workload("web", 4, image="a:2")
+    slow["spec"]["minReadySeconds"] = 200
+    objects = new_cluster(2, [workload("web", 4), slow], after_s=5)
+    report = plan(objects, slow, manifest("v1", "ConfigMap", "new"))
+    assert lines(report.entries) == ["configmap/new is created"]
+
+
+def test_rollout_names_the_least_available_pods(cluster: list[bytes]) -> None:
+    report = plan(cluster, workload("web", 3, image="a:2"))
+    assert report.verdict == "safe"
+    assert lines(report.entries, "workload") == [
+        "deployment/web 3 pods are replaced; at least 3 stay available"
+    ]
+    assert {entry.reason for entry in report.unknowns} == {"ReadinessAssumed", "LoadUnknown"}
+
+
+def test_pending_and_preempted_pods_and_a_short_outage_are_harm(cluster: list[bytes]) -> None:
+    urgent, recreated = workload("urgent", 3, memory="8150Mi"), database()
+    urgent["spec"]["template"]["spec"]["priorityClassName"] = "high"
+    recreated["spec"]["template"]["metadata"]["annotations"] = {"restart": "1"}
+    high = manifest("scheduling.k8s.io/v1", "PriorityClass", "high", value=10)
+    report = plan(cluster, high, urgent)
+    web = next(entry for entry in report.entries if str(entry.subject) == "deployment/web")
+    assert (report.verdict, web.pod_counts) == ("harm", {"preempt": 3, "pending": 3})
+    assert "memory" in web.causes[-1].message
+    assert lines(plan(cluster, recreated).entries, "service", "workload") == [
+        "service/db loses all endpoints for a while",
+        "statefulset/db db-0 is replaced; is down for a while",
+    ]
+
+
+def test_drain_strands_a_local_volume_although_a_machine_is_added(cluster: list[bytes]) -> None:
+    report = plan(cluster, AddMachines(), Drain(node=node_of_database(cluster)))
+    reasons = {str(entry.subject): entry.reason for entry in report.entries}
+    assert reasons["persistentvolumeclaim/data-db-0"] == "VolumeStranded"
+    assert (reasons["statefulset/db"], reasons["service/db"]) == ("Outage", "EndpointsLost")
+    assert report.capacity[0].allocatable_after == report.capacity[0].allocatable_before
+
+
+def test_budget_blocks_a_drain(cluster: list[bytes]) -> None:
+    spec = {"minAvailable": 1, "selector": {"matchLabels": {"app": "db"}}}
+    budget = manifest("policy/v1", "PodDisruptionBudget", "db", spec=spec)
+    report = plan(cluster, budget, Drain(node=node_of_database(cluster)))
+    reasons = {entry.reason for entry in report.entries}
+    assert {"DrainBlocked", "EvictionBlocked"} <= reasons
+    assert "Outage" not in reasons
+
+
+def test_survive_names_the_machine_whose_loss_is_an_outage(cluster: list[bytes]) -> None:
+    report = plan(cluster, survive=1)
+    harmful = {
+        loss.node: [str(entry.subject) for entry in loss.entries if entry.severity == "harm"]
+        for loss in report.losses
+    }
+    assert harmful.pop(node_of_database(cluster)) == ["statefulset/db", "service/db"]
+    assert (report.verdict, list(harmful.values())) == ("harm", [[], []])
+
+
+def test_pods_of_a_lost_machine_move_after_their_toleration(cluster: list[bytes]) -> None:
+    report = plan(cluster, LoseMachine(node=node_of_database(cluster)))
+    assert lines(report.entries, "workload") == [
+        "deployment/web 1 pod moves; at least 2 stay available",
+        "statefulset/db db-0 is lost; goes down",
+    ]
+    assert report.virtual_s > 340
+
+
+def test_deleted_claim_takes_its_volume_and_a_quota_blocks_pods(cluster: list[bytes]) -> None:
+    quota = manifest("v1", "ResourceQuota", "few", spec={"hard": {"requests.memory": "1Gi"}})
+    report = plan(
+        cluster,
+        Delete(group="apps", resource="statefulsets", name="db"),
+        Delete(resource="persistentvolumeclaims", name="data-db-0"),
+        quota,
+        workload("big", 4, memory="300Mi"),
+    )
+    reasons = {entry.reason for entry in report.entries}
+    assert {"VolumeDeleted", "QuotaExceeded", "ReplicasMissing"} <= reasons
+
+
+def test_changes_need_the_permissions_of_their_user(cluster: list[bytes]) -> None:
+    user = Identity(name="ada", groups=("system:authenticated",))
+    report = plan(cluster, Scale(resource="deployments", name="web", replicas=0), user=user)
+    assert [(entry.category, entry.reason) for entry in report.entries] == [
+        ("rejected", "Forbidden")
+    ]
+
+
+def test_broken_pods_stay_broken_and_are_shown_apart(cluster: list[bytes]) -> None:
+    objects = list(map(json.loads, cluster))
+    for pod in (obj for obj in objects if obj["kind"] == "Pod"):
+        if pod["metadata"]["name"].startswith("web"):
+            waiting = {"waiting": {"reason": "ImagePullBackOff"}}
+            pod["status"]["containerStatuses"][0] |= {"state": waiting, "ready": False}
+            pod["status"]["conditions"] = [{"type": "Ready", "status": "False"}]
+    encoded = [json.dumps(obj).encode() for obj in objects]
+    report = plan(encoded, Scale(resource="deployments", name="web", replicas=4))
+    assert lines(report.entries, "workload") == [
+        "deployment/web 1 pod starts; 0 of 4 are available in the end"
+    ]
+    assert "deployment/web" in {str(entry.subject) for entry in report.existing}
+
+
+def test_new_kinds_and_namespaces_work_and_webhooks_are_not_called(cluster: list[bytes]) -> None:
+    schema = {"openAPIV3Schema": {"type": "object"}}
+    spec = {
+        "group": "example.com",
+        "scope": "Namespaced",
+        "names": {"plural": "cakes", "kind": "Cake"},
+        "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+    }
+    cake = manifest("example.com/v1", "Cake", "one")
+    cake["metadata"]["namespace"] = "bakery"
+    rule = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": ["cakes"]}
+    webhook = {
+        "name": "cakes.example.com",
+        "rules": [rule],
+        "clientConfig": {"service": {"namespace": "default", "name": "absent"}},
+        "sideEffects": "None",
+        "admissionReviewVersions": ["v1"],
+    }
+    kind = ("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration")
+    changes = (
+        manifest(*kind, "cakes", webhooks=[webhook]),
+        cake,
+        manifest(
+            "apiextensions.k8s.io/v1", "CustomResourceDefinition", "cakes.example.com", spec=spec
+        ),
+        manifest("v1", "Namespace", "bakery"),
+    )
+    report = plan(cluster, *changes)
+    assert report.verdict == "safe"
+    assert {entry.reason for entry in report.unknowns} == {"WebhookNotCalled", "OperatorNotRun"}
+    (rejected,) = lines(plan(cluster, *changes, calls_webhooks=True).entries, "rejected")
+    assert "failed calling webhook" in rejected
+
+
+def test_unknown_fields_and_kinds_of_another_cluster_are_no_change(cluster: list[bytes]) -> None:
+    objects = [*map(json.loads, cluster), manifest("future.k8s.io/v1", "Novelty", "one")]
+    web = workload("web", 3)
+    for obj in (*objects, web):
+        if obj["kind"] in ("Deployment", "ReplicaSet"):
+            obj["spec"]["template"]["spec"]["novelty"] = True
+    encoded = [json.dumps(obj).encode() for obj in objects]
+    report = plan(encoded, web, settings=ClusterSettings(is_foreign=True))
+    assert report.verdict == "no-change"
+    assert {entry.reason for entry in report.unknowns} == {"UnknownKind", "UnknownFields"}
+
+
+@pytest.mark.parametrize(
+    "limits", [SandboxLimits(time_s=0.05), SandboxLimits(memory_bytes=1024**2)]
+)
+def test_sandbox_is_stopped_at_its_limits(cluster: list[bytes], limits: SandboxLimits) -> None:
+    with pytest.raises(Exhausted, match="the plan"):
+        asyncio.run(run_sandbox(PlanRequest(), cluster, limits))
