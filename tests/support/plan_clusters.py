@@ -21,7 +21,7 @@ def new_cluster(nodes: int, manifests: list[Object], after_s: float = 300) -> li
     """Return the objects of nodes with 4 CPUs and 8 GiB, some time after an apply."""
     changes: list[Change] = [AddMachines(count=nodes, cpu="4", memory="8Gi")]
     changes += (Apply(manifest=manifest) for manifest in manifests)
-    made = subprocess.run(  # noqa: S603
+    made = subprocess.run(
         [sys.executable, "-P", Path(__file__), str(after_s)],
         input=msgspec.json.encode(changes),
         stdout=subprocess.PIPE,

@@ -73,7 +73,7 @@ class ChangeMaker:
     async def make(self, changes: Sequence[Change]) -> None:
         """Make the changes in their order, but Namespaces and definitions first."""
         await self._plane.authorizer.wait_until_ready()
-        for self._index, change in sorted(  # noqa: B020
+        for self._index, change in sorted(
             enumerate(changes), key=lambda item: not _comes_first(item[1])
         ):
             try:
@@ -242,7 +242,7 @@ class ChangeMaker:
             options,
         )
         is_changed, pods = plane.store.revision != revision, self._pods_to_evict(node)
-        waiting, blocked = dict(pods), dict[ObjectKey, StatusError]()
+        waiting = dict(pods)
         for waited_s in itertools.count(step=_DRAIN_RETRY_S):
             blocked = await self._evict(waiting)
             waiting = {key: pods[key] for key in blocked}

@@ -120,7 +120,7 @@ class OutcomeReader:
             if _is_caused_by_sandbox(problem):
                 continue
             subject = _subject_of_problem(problem)
-            # The rest of the message is about the cause, which its reader may not be allowed to see.
+            # The rest is about the cause, which its reader may not be allowed to see.
             message = problem.message.partition(", because ")[0]
             entry = Entry(
                 subject=subject,

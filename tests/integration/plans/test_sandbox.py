@@ -7,6 +7,7 @@ import json
 from typing import Any
 
 import pytest
+from tests.support.plan_clusters import NOW, Object, manifest, new_cluster, service, workload
 
 from decube.kit.errors import Exhausted
 from decube.plans.process import run_sandbox
@@ -25,7 +26,6 @@ from decube.plans.types import (
     SandboxLimits,
     Scale,
 )
-from tests.support.plan_clusters import NOW, Object, manifest, new_cluster, service, workload
 
 
 def database() -> Object:
@@ -65,7 +65,7 @@ def cluster() -> list[bytes]:
     return new_cluster(3, shop())
 
 
-def plan(objects: list[bytes], *changes: Change | Object, **fields: Any) -> Report:
+def plan(objects: list[bytes], *changes: Change | Object, **fields: Any) -> Report:  # noqa: ANN401
     made = [Apply(manifest=change) if isinstance(change, dict) else change for change in changes]
     return asyncio.run(run_sandbox(PlanRequest(changes=made, now=NOW, **fields), objects))
 
