@@ -280,7 +280,7 @@ class ChangeMaker:
             target = ResourceRequest(kinds.PODS, "create", *key, "eviction")
             options = self._authorize(target)
             try:
-                with ignore_status("NotFound", "Conflict"):
+                with ignore_status("NotFound"), ignore_status("Conflict"):
                     eviction = {"deleteOptions": {"preconditions": {"uid": uid}}}
                     await handler.handle(target, eviction, options)
             except StatusError as error:
@@ -290,7 +290,7 @@ class ChangeMaker:
     def _record_blocked_evictions(self, node: str, errors: dict[ObjectKey, StatusError]) -> None:
         blockers = {}
         for (namespace, name), error in errors.items():
-            cause = next(iter(error.details.get("causes", ())), {}).get("message", "")
+            cause = error.details.get("causes", [{}])[0].get("message", "")
             if cause.startswith(_BUDGET_PREFIX):
                 budget, _, why = cause.removeprefix(_BUDGET_PREFIX).partition(" ")
                 blockers[new_subject(kinds.POD_DISRUPTION_BUDGETS, namespace, budget)] = why

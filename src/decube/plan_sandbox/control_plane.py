@@ -93,7 +93,7 @@ class ControlPlane:
             self.settings.cluster_domain or DEFAULT_NETWORKS.cluster_domain,
         )
         own = self.settings.reserved
-        reserved = own and ReservedAddressLister(caches, self._networks, lambda: (own,))
+        reserved = ReservedAddressLister(caches, self._networks, lambda: (own,)) if own else None
         self._reserved = reserved.current if reserved else ReservedAddressSet
         self.authorizer = Authorizer(
             self.keys, UnreadableRows(), staleness_s_max=_STALENESS_S_MAX, clock=clock
@@ -153,7 +153,7 @@ class ControlPlane:
     def get(self, kind: ResourceKind[ObjectT], namespace: str, name: str) -> ObjectT | None:
         """Return an object as it is stored now."""
         row = self.store.get(kind.key(namespace, name))
-        return row and decode_stored_object(kind, row.value, row.mod_revision)
+        return decode_stored_object(kind, row.value, row.mod_revision) if row else None
 
     def objects(self, kind: ResourceKind[ObjectT]) -> Iterator[ObjectT]:
         """Return all objects of a built-in kind."""

@@ -157,7 +157,7 @@ class ClusterTracker:
         self.last_write_s = self._plane.lost_nodes[node] = self._plane.clock.monotonic_s()
         for key in [key for key, pod in self.pods.items() if pod.node == node]:
             row = self._plane.store.get(key)
-            self._update_pod(key, row and row.value)
+            self._update_pod(key, row.value if row else None)
         for row in self._plane.store.rows_under(_SLICE_PREFIX):
             if node.encode() in row.value:
                 self._update_slice(row.key, row.value)

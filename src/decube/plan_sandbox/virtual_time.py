@@ -58,7 +58,7 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         """Return the virtual time."""
         return self._jumping.now_s
 
-    def run_in_executor(  # type: ignore[override]
+    def run_in_executor(
         self, _executor: object, function: Callable[..., Any], *arguments: object
     ) -> asyncio.Future[Any]:
         """Call a function at once: a thread would not survive a fork."""

@@ -8,7 +8,6 @@ from cyclopts import App
 
 from decube.cli.options import Output
 from decube.cli.orchestrator.apply import (
-    comparable_json,
     dry_run_concurrently,
     error_with_manifest_source,
     versions_with_warning,
@@ -20,6 +19,7 @@ from decube.cli.orchestrator.options import Cluster, Session
 from decube.cli.terminal.diffs import color_diff_line
 from decube.cli.terminal.output import as_yaml, print_line, print_list
 from decube.kit.errors import DecubeError
+from decube.plans.manifests import comparable_json
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.resource import Object
