@@ -28,7 +28,7 @@ PARTS: Final = {
     "runtime_reports",
     "apiserver": "conformance/orchestrator apiserver registry kube",
     "orchestrator": "orchestrator controllers scheduler reconcile conformance_lab transfer "
-    "images cluster_images applications backups",
+    "images cluster_images applications backups plans",
     "jobs": "jobs executor",
     "etcd-clusters": "etcd_clusters growth",
     "web": "web",

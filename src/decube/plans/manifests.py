@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import json
 from base64 import b64encode
+from typing import TYPE_CHECKING
 
-from decube.kube.metadata import LAST_APPLIED_ANNOTATION, Object
+if TYPE_CHECKING:
+    from decube.kube.metadata import Object
 
 
 def without_string_data(secret: Object) -> Object:
@@ -22,6 +24,8 @@ def without_string_data(secret: Object) -> Object:
 
 def comparable_json(obj: Object) -> str:
     """Encode an object without the server's metadata. Keys are sorted, as their order varies."""
+    from decube.kube.metadata import LAST_APPLIED_ANNOTATION  # noqa: PLC0415 - delays commands
+
     server_set = ("managedFields", "resourceVersion", "generation", "uid", "creationTimestamp")
     metadata = {name: value for name, value in obj["metadata"].items() if name not in server_set}
     annotations = metadata.pop("annotations", None)

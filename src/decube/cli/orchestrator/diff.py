@@ -19,7 +19,6 @@ from decube.cli.orchestrator.options import Cluster, Session
 from decube.cli.terminal.diffs import color_diff_line
 from decube.cli.terminal.output import as_yaml, print_line, print_list
 from decube.kit.errors import DecubeError
-from decube.plans.manifests import comparable_json
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.resource import Object
@@ -52,6 +51,8 @@ def diff(
             _print_diff(reference, lines, output)
 
     async def work(session: Session) -> None:
+        from decube.plans.manifests import comparable_json
+
         kinds = await session.kinds()
         manifests = resolve_manifests(kinds, objects, cluster.namespace, session.namespace)
         manifests = await settle_scalars(session.api, manifests)
