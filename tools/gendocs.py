@@ -17,6 +17,7 @@ from permission_tables import permissions_page
 from role_tables import roles_page
 
 from decube.cli.command_list import app
+from decube.cli.plans.command import EXIT_CODES as PLAN_EXIT_CODES
 from decube.cli.terminal.errors import INTERRUPTED, PIPE_CLOSED, RUN_MEANINGS
 from decube.config import describe
 from decube.kit.errors import ERROR_MAPPINGS
@@ -79,6 +80,8 @@ def exit_codes() -> str:
         rows[int(code)] = [f"`decube up`: {meaning}"]
     for code, meaning in RUN_MEANINGS.items():
         rows[code] = [f"`decube leases run`: {meaning}"]
+    rows[PLAN_EXIT_CODES["safe"]] = ["`decube plan`: The changes are safe; 0 means no change."]
+    rows[PLAN_EXIT_CODES["harm"]] = ["`decube plan`: The changes do harm, or are rejected."]
     rows[INTERRUPTED] = ["Ended by Ctrl-C (128 + SIGINT)."]
     rows[PIPE_CLOSED] = ["The reader closed the output, as `head` does (128 + SIGPIPE)."]
     table = "".join(

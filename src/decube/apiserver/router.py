@@ -87,6 +87,7 @@ if TYPE_CHECKING:
     from decube.apiserver.http.request import ApiRequest
     from decube.apiserver.identity.signers import NodeCertificateSigner
     from decube.apiserver.monitoring.handler import MonitoringHandler
+    from decube.apiserver.plans.handler import PlanHandler
     from decube.apiserver.policy_addresses.publisher import NetworkPolicyPeerIpPublisher
     from decube.apiserver.streaming.agent_connections import AgentConnectionBroker
     from decube.backups.server.service import BackupService
@@ -121,6 +122,7 @@ _OWN_PATHS: Final = (*PROBE_PATHS, JOIN_PATH)
 """The prefixes of probes and DeCube's own paths, which decide themselves whom they serve."""
 _BACKUP_PATHS: Final = ("/decube/v1/backups/", "/decube/v1/backup-repository/")
 """Those of `backups.types`, which a server without backups does not import."""
+_CHANGE_PLANS_PATH: Final = "/decube/v1/change-plans"
 _OPENID_PATH: Final = "/.well-known/openid-configuration"
 _INDEXED_PATHS: Final = (
     *PROBE_PATHS, *METRICS_PATHS, KEYS_PATH, _OPENID_PATH, "/openapi/v2", "/openapi/v3", "/version"
@@ -135,6 +137,8 @@ class Router:
     """Routes requests to handlers, after authentication and authorization."""
 
     _machine_plans: Callable[[], MachinePlans] | None = None
+    change_plans: Callable[[], PlanHandler] | None = None
+    """Returns the handler of `decube plan`, which the first plan imports."""
 
     def __init__(  # noqa: PLR0913 - one argument per dependency
         self,
@@ -369,7 +373,7 @@ class Router:
             )
         if request.path.rstrip("/") == "/version":
             return await self._serve_version(request)
-        if request.path.startswith((HISTORY_PATH, WHY_PATH, MONITORING_PATH)):
+        if request.path.startswith((HISTORY_PATH, WHY_PATH, MONITORING_PATH, _CHANGE_PLANS_PATH)):
             return await self._route_inspection_request(request)
         if request.path.startswith(IMAGES_PATH) and self._images is not None:
             return await self._route_image_request(self._images, request)
@@ -399,6 +403,8 @@ class Router:
         await self._flow_control.admit(request, user)
         if request.path.startswith(MONITORING_PATH):
             return await self._monitoring.handle(user, request)
+        if request.path == _CHANGE_PLANS_PATH and self.change_plans is not None:
+            return await self.change_plans().handle(user, request)
         handler = self.diagnosis if request.path.startswith(WHY_PATH) else self.history
         return await handler.handle(user, request)
 

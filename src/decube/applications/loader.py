@@ -54,6 +54,15 @@ class Source(NamedTuple):
     name: str = ""
 
 
+def default_files(directory: Path) -> list[Path]:
+    """Return the Compose file of a directory with its override file, if it has them."""
+    for file in (directory / name for name in _FILE_NAMES):
+        if file.is_file():
+            overrides = (directory / f"{file.stem}.override{end}" for end in (".yaml", ".yml"))
+            return [file, *[override for override in overrides if override.is_file()][:1]]
+    return []
+
+
 def load_project(source: Source, directory: Path, findings: Findings) -> Project:
     """Return the project of `source`, or else of a directory. Raises `DecubeError`."""
     has_file = any((directory / name).exists() for name in _FILE_NAMES)

@@ -16,7 +16,7 @@ from decube.applications.names import (
     reference_of,
     selector_of,
 )
-from decube.client.kubernetes.resource import Resource
+from decube.client.kubernetes.resource import METADATA_LIST, Resource
 from decube.kit.errors import Conflict, DecubeError, Denied, NotFound
 
 if TYPE_CHECKING:
@@ -28,7 +28,8 @@ if TYPE_CHECKING:
 PODS: Final = Resource("v1", "pods")
 _NAMESPACES: Final = Resource("v1", "namespaces")
 _CLAIM: Final = "PersistentVolumeClaim"
-_APPLY: Final = "?fieldManager=decube-deploy&force=true&fieldValidation=Strict"
+FIELD_MANAGER: Final = "decube-deploy"
+_APPLY: Final = f"?fieldManager={FIELD_MANAGER}&force=true&fieldValidation=Strict"
 
 
 @dataclass(frozen=True)
@@ -71,9 +72,12 @@ class Application:
 
     async def salt(self) -> str:
         """Return the salt of its newest Secret, with which names stay the same, or a new one."""
+        path = RESOURCES["Secret"].path(self.namespace)
+        pages = self.api.pages(path, {"labelSelector": selector_of(self.name)}, METADATA_LIST)
+        found = [obj["metadata"] async for page in pages for obj in page["items"] or ()]
         salts = [
             (metadata["creationTimestamp"], metadata["annotations"][SALT_ANNOTATION])
-            for metadata in (obj["metadata"] for obj in (await self.read(["Secret"])).values())
+            for metadata in found
             if (metadata.get("annotations") or {}).get(SALT_ANNOTATION)
         ]
         return str(max(salts)[1]) if salts else secrets.token_hex(16)

@@ -40,6 +40,10 @@ _COMMANDS: Final = {
             "orchestrator.diff:app",
             "Show what `decube apply` would change. Exit code 1 if there are differences.",
         ),
+        "plan": (
+            "plans.command",
+            "Show what changes would do to the cluster, without making them.",
+        ),
         "run": ("orchestrator.run", "Run an image in a pod, or in several with --replicas."),
         "scale": (
             "orchestrator.scale",

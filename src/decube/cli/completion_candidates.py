@@ -43,10 +43,11 @@ FLAGS: Final = frozenset(
         *("--all-pods", "--stdin", "-i", "--tty", "-t", "-it", "-ti"),
         *("--status", "--dependents", "--exact", "--open", "--url"),
         *("--long", "--mine", "--in-doubt", "--from-failed", "--all-machines"),
-        *("--volumes", "--orphaned"),
+        *("--volumes", "--orphaned", "--plan", "--webhooks", "--force-conflicts"),
     }
 )
 """The boolean options of the commands below. All other options take a value."""
+_NODE_OPTIONS: Final = ("--drain", "--lose", "--like")
 _SHORT: Final = {"-n": "--namespace", "-c": "--config"}
 _SHORT_OF_POD_COMMANDS: Final = {**_SHORT, "-c": "--container", "-f": "--follow"}
 _OTHER_LOG_COMMANDS: Final = (["jobs", "logs"], ["jobs", "getlogs"], ["apps", "logs"])
@@ -153,7 +154,7 @@ def completion_candidates(words: Sequence[str]) -> Iterator[tuple[str, str]]:
     line = CommandLine.parse(words)
     if line.arguments[:1] in (["apps"], ["images"], ["deploy"]):
         yield from _application_candidates(line)
-    elif line.arguments and line.arguments[0] in OBJECT_COMMANDS:
+    elif line.arguments and line.arguments[0] in (*OBJECT_COMMANDS, "plan"):
         yield from _object_candidates(line)
     elif line.arguments[:1] == ["jobs"]:
         from decube.cli.jobs.completion import job_candidates
@@ -270,10 +271,11 @@ def _object_candidates(line: CommandLine) -> Iterator[tuple[str, str]]:
     import asyncio
 
     is_reference = line.option == "--for" and line.arguments[0] == "events"
+    is_reference |= line.option in (*_NODE_OPTIONS, "--delete")
     if line.option not in ("", "--namespace", "--container") and not is_reference:
         return
     if not line.option and (
-        line.arguments[0] in ("events", "run", "top") or line.current.startswith("-")
+        line.arguments[0] in ("events", "plan", "run", "top") or line.current.startswith("-")
     ):
         return
     if not line.option and line.arguments == ["rollout"]:
@@ -378,7 +380,7 @@ async def _object_names(
     kind_name, slash, _ = line.current.partition("/")
     if line.option == "--namespace":
         kind_name, slash = "namespaces", ""
-    elif line.arguments[0] == "drain":
+    elif line.arguments[0] == "drain" or line.option in _NODE_OPTIONS:
         kind_name, slash = "nodes", ""
     elif not slash and arguments and "/" not in arguments[0]:
         kind_name = arguments[0]

@@ -22,7 +22,7 @@ def report_usage_error(error: CycloptsError) -> int:
 def _hint_for_usage_error(error: CycloptsError) -> str:
     command = " ".join(error.command_chain or ())
     hint = f"`{f'decube {command}'.rstrip()} --help` lists what it accepts"
-    if isinstance(error, UnusedCliTokensError) and command in ("apply", "diff"):
+    if isinstance(error, UnusedCliTokensError) and command in ("apply", "diff", "plan"):
         return f"a file or directory stands after -f: `decube {command} -f FILE`"
     # Such as `jobs run --replicas`, which is meant for `run`.
     if isinstance(error, UnknownOptionError) and command in ("jobs run", "jobs logs", "logs"):

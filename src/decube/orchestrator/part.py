@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Final, cast
 
@@ -62,6 +62,7 @@ if TYPE_CHECKING:
     from decube.access.control import AlwaysOnGuard
     from decube.apiserver.handlers.machine_join import MachineRegistrar
     from decube.apiserver.identity.cluster import ClusterIdentity
+    from decube.apiserver.plans.handler import PlanHandler
     from decube.controllers.runtime.controller import AnyController
     from decube.kit.crypto.encryption import Encryption
     from decube.kube.kinds import ResourceKind
@@ -214,10 +215,36 @@ class KubernetesControlPlanePart(Part):
         )
         router.monitoring_directory = self._options.monitoring_directory
         router.access.ledger = self.ledger
+        router.change_plans = cache(lambda: self._new_plan_handler(router))
         if self._options.virtual_addresses:
             claims = router.serve_virtual_addresses(store, self._options.virtual_addresses)
             self._optional_tasks.append(Task("kubernetes-virtual-addresses", claims.watch_claims))
         return router
+
+    def _new_plan_handler(self, router: Router) -> PlanHandler:
+        from decube.apiserver.plans.handler import PlanHandler  # noqa: PLC0415 - only with plans
+        from decube.plans.types import ClusterSettings  # noqa: PLC0415
+
+        settings = ClusterSettings(
+            pod_network=self._networks.pod_network,
+            service_network=self._networks.service_network,
+            cluster_domain=self._networks.cluster_domain,
+            node_grace_s=self._node_grace_s,
+            controllers=self._options.controllers,
+            disabled_plugins=tuple(self._options.disabled_plugins),
+            load_balancer_pool=self._options.virtual_addresses.pool,
+            reserved=self._options.reserved,
+        )
+
+        return PlanHandler(
+            self._leases,
+            self._watch_caches,
+            router.access,
+            settings=settings,
+            drain=self._drain,
+            metrics=router.prometheus.registry,
+            clock=self._clock,
+        )
 
     def with_well_known_paths(self, api: ASGIApp) -> ASGIApp:
         """Add the public paths of the Kubernetes port: ACME challenges and the Ingress CA."""

@@ -31,6 +31,7 @@ from decube.plans.types import (
     LoseMachine,
     Scale,
     Subject,
+    Update,
 )
 from decube.registry.apply import server_side_apply
 from decube.registry.decoding import decode_request_object
@@ -137,7 +138,8 @@ class ChangeMaker:
             namespace = ""
             metadata.pop("namespace", None)
         self._subject = new_subject(kind, namespace, name)
-        options = self._authorize(ResourceRequest(kind, "patch", namespace, name))
+        verb = "update" if isinstance(change, Update) else "patch"
+        options = self._authorize(ResourceRequest(kind, verb, namespace, name))
         options.manager, options.is_forced = change.field_manager, change.force_conflicts
         options.validation = "Strict"
         manifest = {**manifest, "metadata": metadata}
@@ -145,7 +147,8 @@ class ChangeMaker:
             manifest = self._without_unknown_fields(kind, manifest)
         await plane.caches.wait_until_synced(kind)
         old = plane.get(kind, namespace, name)
-        await self._send_apply(kind, (namespace, name), manifest, options)
+        send = self._send_update if isinstance(change, Update) else self._send_apply
+        await send(kind, (namespace, name), manifest, options)
         new = plane.get(kind, namespace, name)
         if old is None or new is None or comparable_json(old) != comparable_json(new):
             reason = "Created" if old is None else "Configured"
@@ -155,6 +158,19 @@ class ChangeMaker:
             self._note_operator(kind)
         if old is None and _comes_first(change):
             await asyncio.sleep(_ESTABLISH_S)
+
+    async def _send_update(
+        self, kind: ResourceKind, key: ObjectKey, manifest: Object, options: WriteOptions
+    ) -> None:
+        obj = decode_request_object(kind, manifest, options)
+
+        def replace(stored: Object) -> Object:
+            # The copy has its own versions.
+            kept = {name: stored["metadata"][name] for name in ("resourceVersion", "name")}
+            scope = {"namespace": key[0]} if key[0] else {}
+            return {**obj, "metadata": {**obj["metadata"], **kept, **scope}}
+
+        await self._plane.registry.update(kind, key, replace, options)
 
     async def _send_apply(
         self, kind: ResourceKind, key: ObjectKey, manifest: Object, options: WriteOptions

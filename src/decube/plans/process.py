@@ -78,13 +78,18 @@ async def _send(
     async for encoded in _iterate(objects):
         batch += encoded.replace(b"\n", b" ") + b"\n"  # In JSON, only white space has them.
         if len(batch) > _BATCH_BYTES:
-            stream.write(batch)
+            await _write(stream, batch)
             batch = bytearray()
-            await stream.drain()
-            await asyncio.sleep(0)
+    await _write(stream, batch)
+    stream.close()
+
+
+async def _write(stream: asyncio.StreamWriter, batch: bytearray) -> None:
+    if stream.is_closing():  # uvloop would raise a `RuntimeError`.
+        raise BrokenPipeError
     stream.write(batch)
     await stream.drain()
-    stream.close()
+    await asyncio.sleep(0)
 
 
 async def _iterate(objects: Iterable[bytes] | AsyncIterable[bytes]) -> AsyncIterator[bytes]:

@@ -45,6 +45,10 @@ class Apply(_Change, frozen=True, kw_only=True, tag="apply"):
     """The file, for messages."""
 
 
+class Update(Apply, frozen=True, kw_only=True, tag="update"):
+    """The replacement of an object, as by PUT. Unlike an apply, it removes the fields of others."""
+
+
 class Delete(_Change, frozen=True, kw_only=True, tag="delete"):
     """The deletion of an object. `resource` is the plural, and `group` is "" for the core."""
 
@@ -87,7 +91,7 @@ class AddMachines(_Change, frozen=True, kw_only=True, tag="add"):
     labels: dict[str, str] = {}
 
 
-Change: TypeAlias = Apply | Delete | Scale | Drain | LoseMachine | AddMachines
+Change: TypeAlias = Apply | Update | Delete | Scale | Drain | LoseMachine | AddMachines
 
 
 class Identity(msgspec.Struct, frozen=True, kw_only=True):

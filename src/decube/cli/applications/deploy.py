@@ -3,6 +3,7 @@
 import os
 import sys
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
@@ -11,6 +12,8 @@ from cyclopts import App, Parameter
 from decube.cli.applications.domain_setup import Requirement, SetupOptions, find_missing, set_up
 from decube.cli.options import Output
 from decube.cli.orchestrator.options import Session, WaitingCluster
+from decube.cli.orchestrator.plans.asking import PlanFirst, confirm_plan
+from decube.cli.terminal.confirmation import Yes
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import escape_controls
 from decube.kit.errors import DecubeError, Invalid
@@ -21,6 +24,7 @@ if TYPE_CHECKING:
     from decube.applications.inputs import Inputs
     from decube.applications.objects import Application
     from decube.client.kubernetes.resource import Object
+    from decube.plans.types import Change
 
 app = App(name="deploy", version_flags=[])
 TIMEOUT_S: Final = 600.0
@@ -83,6 +87,8 @@ def deploy(
             negative=(), help="Show the changes; with -o yaml the objects, without a server."
         ),
     ] = False,
+    plan: PlanFirst = False,
+    yes: Yes = False,
     cluster: WaitingCluster = WaitingCluster(),
     output: Output = "table",
 ) -> None:
@@ -99,6 +105,7 @@ def deploy(
         decube deploy --domain shop.example.com
         decube deploy --domain shop.example.com --enable-ingress --agree-tos
         decube deploy -f compose.yaml -f production.yaml --profile workers
+        decube deploy --plan
         decube deploy --dry-run -o yaml
     """
     if options.domain and options.no_domain:
@@ -120,6 +127,8 @@ def deploy(
     inputs = inputs._replace(stored_claims=claims)
     _print_warnings(warnings)
     objects = _translate(inputs, flags, is_shown=True)
+    if plan:
+        confirm_plan(cluster, partial(_plan_changes, inputs, flags, namespace), yes=yes or dry_run)
     if dry_run:
         _print_warnings(list(_limits_of_a_dry_run(inputs)))
     if is_printed:
@@ -164,21 +173,74 @@ def _read_state(
     inputs: "Inputs", options: DeployOptions, cluster: WaitingCluster, namespace: str
 ) -> tuple[dict[str, Any], dict[str, str]]:
     """Return the flags of the last deployment, and the claims of the namespace."""
-    from decube.applications.objects import Application
-    from decube.applications.revisions import last_deployed, read_revisions
-
-    async def read(session: Session) -> tuple[dict[str, Any], dict[str, str]]:
-        application = Application(session.api, namespace, inputs.project.name)
-        history = await read_revisions(session.api, namespace, application.name)
-        flags = (last_deployed(history) or history[-1]).flags if history else {}
-        return flags, await application.claims_in_namespace()
-
     try:
-        return cluster.run(read)
+        return cluster.run(partial(_read_flags_and_claims, inputs.project.name, namespace))
     except DecubeError:
         if inputs.project.services:
             _translate(inputs, options.flags({}), is_shown=False)  # Its errors need no server.
         raise
+
+
+async def _read_flags_and_claims(
+    name: str, namespace: str, session: Session
+) -> tuple[dict[str, Any], dict[str, str]]:
+    from decube.applications.objects import Application
+    from decube.applications.revisions import last_deployed, read_revisions
+
+    history = await read_revisions(session.api, namespace, name)
+    flags = (last_deployed(history) or history[-1]).flags if history else {}
+    return flags, await Application(session.api, namespace, name).claims_in_namespace()
+
+
+@dataclass(frozen=True)
+class ComposeFiles:
+    """The Compose files of `decube plan`."""
+
+    files: list[Path]
+
+    async def changes(self, session: Session, namespace: str) -> "list[Change]":
+        """Return what `decube deploy` would change with the flags of its last call."""
+        options = DeployOptions(file=tuple(self.files))
+        inputs, warnings = _load(options, ())
+        namespace = namespace or inputs.project.name
+        earlier, claims = await _read_flags_and_claims(inputs.project.name, namespace, session)
+        flags = options.flags(earlier)
+        if (profiles := flags.get("profiles", [])) != options.profiles():
+            inputs, warnings = _load(options, profiles)
+        inputs = inputs._replace(stored_claims=claims)
+        _print_warnings(warnings)
+        _translate(inputs, flags, is_shown=True)
+        return await _plan_changes(inputs, flags, namespace, session)
+
+
+async def _plan_changes(
+    inputs: "Inputs", flags: dict[str, Any], namespace: str, session: Session
+) -> "list[Change]":
+    """Return the changes of a deployment that builds nothing: built images stay as they run."""
+    from decube.applications.identity import has_names
+    from decube.applications.names import RESOURCES, SERVICE_LABEL, WORKLOAD_KINDS
+    from decube.applications.objects import Application
+    from decube.cli.orchestrator.plans.changes import changes_of_deployment
+
+    application = Application(session.api, namespace, inputs.project.name)
+    stored = await application.read(kind for kind in RESOURCES if kind != "Secret")
+    running = {
+        obj["metadata"]["labels"].get(SERVICE_LABEL): obj["spec"]["template"]["spec"]["containers"]
+        for obj in stored.values()
+        if obj["kind"] in WORKLOAD_KINDS
+    }
+    images, warnings = {}, []
+    for service in inputs.project.services:
+        if "build" in service.model:
+            warnings.append(f"{service.path('build')}: a plan does not see changes of the image")
+            if service.name in running:
+                images[service.key] = running[service.name][0]["image"]
+        if has_names(service):
+            warnings.append(f"{service.path('user')}: a plan leaves out named users and groups")
+    _print_warnings(warnings)
+    inputs = inputs._replace(images=images, salt=await application.salt())
+    objects = _translate(inputs, flags, is_shown=False)
+    return await changes_of_deployment(application, objects, stored)
 
 
 @dataclass(frozen=True)

@@ -16,6 +16,7 @@ from decube.cli.orchestrator.job_definitions import (
 )
 from decube.cli.orchestrator.manifest_scalars import settle_scalars
 from decube.cli.orchestrator.manifests import (
+    FIELD_MANAGER,
     Files,
     Manifest,
     Recursive,
@@ -23,6 +24,8 @@ from decube.cli.orchestrator.manifests import (
     resolve_manifests,
 )
 from decube.cli.orchestrator.options import Cluster, Session
+from decube.cli.orchestrator.plans.asking import PlanFirst, confirm_apply
+from decube.cli.terminal.confirmation import Yes
 from decube.cli.terminal.errors import report, report_error
 from decube.cli.terminal.output import print_line, print_list
 from decube.kit.errors import Conflict, DecubeError, Invalid, NotFound, Unavailable
@@ -38,14 +41,13 @@ _APPLY_PATCH: Final = "application/apply-patch+yaml"
 _ESTABLISHED_S_MAX: Final = 10
 _POLL_S: Final = 0.05
 _CONDITIONAL_APPLIES_MAX: Final = 5
-FIELD_MANAGER: Final = "decube"
 DryRun = Annotated[
     bool, Parameter(negative=(), help="The server checks everything, and changes nothing.")
 ]
 
 
 @app.default
-def apply(
+def apply(  # noqa: C901 - one branch for each option
     *,
     file: Files = (),
     recursive: Recursive = False,
@@ -53,6 +55,8 @@ def apply(
         bool, Parameter(negative=(), help="Change fields that another program manages.")
     ] = False,
     dry_run: DryRun = False,
+    plan: PlanFirst = False,
+    yes: Yes = False,
     cluster: Cluster = Cluster(),
     output: Output = "table",
 ) -> int:
@@ -68,11 +72,14 @@ def apply(
     For example:
 
         decube apply -f web.yaml
+        decube apply -f web.yaml --plan
         decube apply -f manifests/ -R --dry-run
         sed s/old/new/ web.yaml | decube apply -f -
     """
     definitions = read_definitions(file, recursive=recursive)
     objects, jobs = definitions.objects, bind_jobs(definitions, cluster)
+    if plan:
+        confirm_apply(cluster, definitions, force=force_conflicts, yes=yes or dry_run)
     codes: list[int] = []
     applied: list[Object] = []
 

@@ -1,6 +1,7 @@
 """`decube delete`: deletes objects, and waits until they are gone."""
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Annotated, Any, Final, Literal
 
 from cyclopts import App, Parameter
@@ -22,6 +23,7 @@ from decube.cli.orchestrator.options import (
     WaitingCluster,
     parse_targets,
 )
+from decube.cli.orchestrator.plans.asking import PlanFirst, confirm_deletion
 from decube.cli.orchestrator.wait import (
     ObjectRef,
     WaitCondition,
@@ -56,6 +58,7 @@ def delete(
     ignore_not_found: Annotated[
         bool, Parameter(negative=(), help="Succeed if an object does not exist.")
     ] = False,
+    plan: PlanFirst = False,
     yes: Yes = False,
     cluster: WaitingCluster = WaitingCluster(),
     output: Output = "table",
@@ -75,7 +78,10 @@ def delete(
     _validate_arguments(resources, is_many=bool(selector) or every, has_files=bool(file))
     definitions = read_definitions(file, recursive=recursive) if file else Definitions([], [])
     objects, jobs = definitions.objects, bind_jobs(definitions, cluster)
-    if selector or every:
+    find = partial(_find_objects, objects, resources, selector, cluster.namespace)
+    if plan:
+        confirm_deletion(cluster, find, cascade.capitalize(), yes=yes)
+    elif selector or every:
         which = f" with the labels {selector}" if selector else ""
         confirm(f"delete all {resources[0]}{which}", yes=yes)
     options: dict[str, Any] = {"propagationPolicy": cascade.capitalize()}
@@ -85,15 +91,7 @@ def delete(
     deletion = _Deletion(output, ignore_not_found=ignore_not_found)
 
     async def work(session: Session) -> None:
-        kinds = await session.kinds()
-        refs = [
-            ObjectRef(manifest.kind, manifest.namespace, manifest.name)
-            for manifest in resolve_manifests(kinds, objects, cluster.namespace, session.namespace)
-        ]
-        for target in parse_targets(kinds, resources) if resources else ():
-            namespace, names = await session.resolve(target, selector)
-            refs += [ObjectRef(target.kind, namespace, name) for name in names]
-        waits = await deletion.delete_objects(session, refs, options)
+        waits = await deletion.delete_objects(session, await find(session), options)
         deletion.delete_jobs_and_print(jobs)
         if wait:
             timeout_s = cluster.timeout_s(_TIMEOUT_S)
@@ -105,6 +103,24 @@ def delete(
     else:
         deletion.delete_jobs_and_print(jobs)
     return deletion.exit_code
+
+
+async def _find_objects(
+    objects: Sequence[tuple[str, dict[str, Any]]],
+    resources: Sequence[str],
+    selector: str,
+    explicit_namespace: str,
+    session: Session,
+) -> list[ObjectRef]:
+    kinds = await session.kinds()
+    refs = [
+        ObjectRef(manifest.kind, manifest.namespace, manifest.name)
+        for manifest in resolve_manifests(kinds, objects, explicit_namespace, session.namespace)
+    ]
+    for target in parse_targets(kinds, resources) if resources else ():
+        namespace, names = await session.resolve(target, selector)
+        refs += [ObjectRef(target.kind, namespace, name) for name in names]
+    return refs
 
 
 class _Deletion:

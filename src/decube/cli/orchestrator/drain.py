@@ -17,13 +17,14 @@ from decube.cli.orchestrator.options import (
     WaitingCluster,
     parse_one_target,
 )
+from decube.cli.orchestrator.plans.asking import PlanFirst, confirm_drain
 from decube.cli.orchestrator.wait import (
     ObjectRef,
     WaitCondition,
     deletion_condition,
     wait_for_conditions,
 )
-from decube.cli.terminal.confirmation import ask, is_interactive
+from decube.cli.terminal.confirmation import Yes, ask, is_interactive
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import Conflict, Denied, Exhausted, Internal, Invalid, NotFound, Unavailable
@@ -58,7 +59,7 @@ class DrainOptions:
 
 
 @app.default
-def drain(
+def drain(  # noqa: C901 - one branch for each option
     node: Annotated[str, Parameter(help="The name of the node.")],
     /,
     *,
@@ -69,6 +70,8 @@ def drain(
         Parameter(help="Move the local volumes of the pods to other nodes. A terminal asks."),
     ] = None,
     undo: Annotated[bool, Parameter(negative=(), help="Uncordon the node.")] = False,
+    plan: PlanFirst = False,
+    yes: Yes = False,
     cluster: WaitingCluster = WaitingCluster(),
     output: Output = "table",
 ) -> None:
@@ -85,6 +88,8 @@ def drain(
         decube drain worker-1 --undo
     """
     name = node.removeprefix("node/").removeprefix("nodes/")
+    if plan and not undo:
+        confirm_drain(cluster, name, yes=yes)
 
     async def work(session: Session) -> None:
         kinds = await session.kinds()

@@ -17,7 +17,9 @@ if TYPE_CHECKING:
 Schema = dict[str, Any]
 
 
-async def settle_scalars(api: "KubernetesClient", manifests: Sequence[Manifest]) -> list[Manifest]:
+async def settle_scalars(
+    api: "KubernetesClient", manifests: Sequence[Manifest], *, reads_secrets: bool = True
+) -> list[Manifest]:
     """Return the manifests as they are to be sent, and warn. Raises `DecubeError`."""
     from decube.kit.documents.ambiguous_scalars import ScalarSettler, has_ambiguous_scalars
 
@@ -35,7 +37,8 @@ async def settle_scalars(api: "KubernetesClient", manifests: Sequence[Manifest])
             # A definition in the same files is newer than the one that the server has.
             crd = definitions.get(f"{manifest.kind.plural}.{manifest.kind.group}")
             schema = _schema_in_crd(crd, version) if crd else _schema_of(obj, schemas[version])
-            live = await _read_if_allowed(api, manifest.path)
+            is_read = reads_secrets or not manifest.is_secret
+            live = await _read_if_allowed(api, manifest.path) if is_read else {}
             if manifest.is_secret:
                 live["stringData"] = live.get("data")
             settler = ScalarSettler(schemas[version], quoting_warner(manifest.source))

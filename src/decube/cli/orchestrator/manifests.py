@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ApiResource, ResourceMapper
     from decube.client.kubernetes.resource import Object
 
+FIELD_MANAGER: Final = "decube"
 _IDENTIFYING_FIELDS: Final = {"name", "apiVersion", "kind", "metadata"}
 Files = Annotated[
     tuple[Path, ...],

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 from cyclopts import App, Parameter
 
 from decube.cli.options import Output
-from decube.cli.orchestrator.apply import FIELD_MANAGER
+from decube.cli.orchestrator.manifests import FIELD_MANAGER
 from decube.cli.orchestrator.options import Cluster, Session
 from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.terminal.output import print_line, print_object

@@ -18,6 +18,8 @@ ObjectKey: TypeAlias = tuple[str, str]
 """The namespace and name of an object. The namespace is "" for a cluster-scoped kind."""
 ObjectT_co = TypeVar("ObjectT_co", covariant=True, default=Any)
 """The type of a resource's objects, such as `Pod`."""
+METADATA_LIST = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
+"""The media type with which a list has only the metadata of its objects."""
 
 
 class TypedResource(Generic[ObjectT_co]):

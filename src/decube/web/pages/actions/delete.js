@@ -3,6 +3,7 @@ import { request } from "../core/api.js";
 import { html, useState } from "../core/html.js";
 import { pathOfObject } from "../core/writes.js";
 import { Confirm } from "../show/dialog.js";
+import { Consequences } from "./consequences.js";
 import { busy, Progress } from "./progress.js";
 
 const PODS_TOO = "Its pods are deleted too.";
@@ -42,6 +43,8 @@ export function DeleteDialog({ kind, object, onClose, onStart }) {
       ${namespace && html` in the namespace <strong>${namespace}</strong>`}.
       ${" "}${EFFECTS[resource]}</p>
     ${owner && html`<p>The ${owner.kind} ${owner.name} controls it, and may replace it.</p>`}
+    <${Consequences}
+      change=${{ type: "delete", group: kind.group, resource: kind.resource, namespace, name }} />
     ${
       needsName &&
       html`<label class="choice">Type its name to confirm

@@ -2,6 +2,7 @@
 import { focused, html, useEffect, useMemo, useState } from "../core/html.js";
 import { Problem, State } from "../show/basics.js";
 import { Confirm, Dialog, useLeaveWarning, useLoaded } from "../show/dialog.js";
+import { Consequences } from "./consequences.js";
 import { cordon, evictAll, readPlan } from "./eviction.js";
 import { busy, counted, Progress } from "./progress.js";
 
@@ -65,6 +66,7 @@ function DrainPlan({ node, onAccept, onClose }) {
     ${first.failure && html`<${Problem} failure=${first.failure} />`}
     ${!plan && !first.failure && html`<p>Loading…</p>`}
     ${plan && html`<${PlanSummary} plan=${plan} />${Object.entries(RISKS).map(consent)}`}
+    <${Consequences} change=${{ type: "drain", node: node.metadata.name }} />
   <//>`;
 }
 

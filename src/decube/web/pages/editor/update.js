@@ -11,6 +11,7 @@ const ATTEMPTS_MAX = 5;
  * @typedef {object} Review
  * @property {string} before the latest version
  * @property {string} after what the server would store
+ * @property {any} object what the update sends
  * @property {string[]} conflicts the edited fields that someone else has changed too
  * @property {string} overwritten their values, to recognize a conflict that the user has not seen
  */
@@ -78,7 +79,7 @@ export class Update {
     if (!isDryRun) return null;
     const after = { ...result, metadata: { ...result.metadata, resourceVersion, generation } };
     const texts = { before: objectText(latest), after: objectText(after) };
-    return { ...texts, conflicts: [...conflicts.keys()], overwritten };
+    return { ...texts, object: body, conflicts: [...conflicts.keys()], overwritten };
   }
 }
 

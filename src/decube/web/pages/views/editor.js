@@ -1,4 +1,5 @@
 // The YAML of an object. It follows the object, except while it has the focus or an edit.
+import { Consequences } from "../actions/consequences.js";
 import { useDraft } from "../core/drafts.js";
 import { html, useMemo, useState } from "../core/html.js";
 import { accessTo, useAllowed } from "../core/permissions.js";
@@ -66,7 +67,7 @@ export function Editor({ kind, object }) {
 }
 
 /** @param {{name: string, review: import("../editor/update.js").Review}} props */
-function SaveDialog({ name, review: { before, after, conflicts }, ...handlers }) {
+function SaveDialog({ name, review: { before, after, object, conflicts }, ...handlers }) {
   const hasConflicts = conflicts.length > 0;
   return html`<${Confirm} title="Save ${name}?" action=${hasConflicts ? "Overwrite" : "Save"} isWide
       isDestructive=${hasConflicts} isDisabled=${before === after} ...${handlers}>
@@ -77,5 +78,6 @@ function SaveDialog({ name, review: { before, after, conflicts }, ...handlers })
     }
     <p class="soft">The latest version, compared with the result of a server-side dry run:</p>
     <${Diff} before=${before} after=${after} />
+    ${before !== after && html`<${Consequences} key=${after} change=${{ type: "update", manifest: object }} />`}
   <//>`;
 }

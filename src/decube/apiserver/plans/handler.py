@@ -1,0 +1,142 @@
+"""Serves `POST /decube/v1/change-plans`: a `PlanBody` in, a `Report` out.
+
+The server that gets the request runs the sandbox as its child process, and only reads the store.
+The audit log names the changes, but has no body: manifests can be Secrets.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from decube.access.users import ANONYMOUS
+from decube.apiserver.http.responses import Response, json_response
+from decube.apiserver.plans.capture import capture_objects
+from decube.apiserver.plans.limits import PlanLimiter, PlanMetrics
+from decube.apiserver.plans.permissions import ReportFilter, required_permissions
+from decube.kit.errors import Exhausted, Invalid
+from decube.kit.offload import estimate_json_cost, offload
+from decube.kube.errors import StatusError, bad_request
+from decube.plans.api import PlanBody, unknown
+from decube.plans.process import run_sandbox
+from decube.plans.secret_masks import SecretMask
+from decube.plans.types import Identity, PlanRequest
+from decube.serving.rest.streams import interruptible
+from decube.serving.rest.transport.connection import is_disconnected, on_disconnect
+from decube.store.types import KeyRange, RangeRequest
+
+if TYPE_CHECKING:
+    from prometheus_client import CollectorRegistry
+
+    from decube.access.users import User
+    from decube.apiserver.auth.access_control import ApiServerAccessControl
+    from decube.apiserver.http.request import ApiRequest
+    from decube.kit.clock import Clock
+    from decube.plans.types import ClusterSettings, Report, Subject
+    from decube.registry.cache.watch_caches import WatchCacheManager
+    from decube.serving.rest.streams import Drain
+    from decube.store.protocol import Store
+
+BODY_BYTES_MAX: Final = 3 * 1024 * 1024
+_AUDITED_CHANGES_MAX: Final = 10
+_UNREADABLE: Final = "is unreadable in the store, so the plan lacks it"
+
+
+class PlanHandler:
+    """Makes plans with the permissions of their users."""
+
+    def __init__(  # noqa: PLR0913 - one argument per dependency
+        self,
+        store: Store,
+        watch_caches: WatchCacheManager,
+        access: ApiServerAccessControl,
+        *,
+        settings: ClusterSettings,
+        drain: Drain,
+        metrics: CollectorRegistry,
+        clock: Clock,
+    ) -> None:
+        self._store = store
+        self._watch_caches = watch_caches
+        self._access = access
+        self._settings = settings
+        self._drain = drain
+        self._clock = clock
+        self._limiter = PlanLimiter()
+        self._metrics = PlanMetrics(metrics, self._limiter)
+
+    async def handle(self, user: User, request: ApiRequest) -> Response:
+        """Respond with the report of a plan. Raises `StatusError` and `DecubeError`."""
+        result, report = "rejected", None
+        try:
+            body = await self._read_and_authorize(user, request)
+            request.release_seat()  # Plans have their own queue, and must not fill the API's.
+            with interruptible() as end, self._drain.calls(end):
+                on_disconnect(request.scope, end)
+                if is_disconnected(request.scope):
+                    asyncio.get_running_loop().call_soon(end)
+                async with self._limiter.turn(user.name):
+                    result = "failed"
+                    with self._metrics.durations.time():
+                        report = await self._plan(user, body)
+            result = "abandoned" if report is None else "done"
+        finally:
+            on_disconnect(request.scope, None)
+            self._metrics.results.labels(result).inc()
+        if report is None:
+            raise StatusError("ServiceUnavailable", "the client has left, or the server stops")
+        return json_response(ReportFilter(self._access, user).apply(report))
+
+    async def _read_and_authorize(self, user: User, request: ApiRequest) -> PlanBody:
+        if request.method != "POST":
+            raise StatusError("MethodNotAllowed", f"{request.path} only supports POST")
+        if user is ANONYMOUS:
+            raise StatusError("Unauthorized", "a plan needs credentials")
+        content = await request.read_body(BODY_BYTES_MAX)
+        try:
+            body = await offload(
+                estimate_json_cost(content), lambda: msgspec.json.decode(content, type=PlanBody)
+            )
+        except (msgspec.DecodeError, RecursionError) as error:
+            raise bad_request(f"the plan is invalid: {error}") from error
+        if not body.changes and not body.survive:
+            raise bad_request("the plan has no changes")
+        needed = list(dict.fromkeys(required_permissions(self._watch_caches.catalogue, body)))
+        request.object_name = ", ".join(
+            f"{target.verb} " + "/".join(filter(None, (target.kind.resource, *target.key)))
+            for target in needed[:_AUDITED_CHANGES_MAX]
+        )
+        for target in needed:
+            self._access.authorize(user, target)
+        return body
+
+    async def _plan(self, user: User, body: PlanBody) -> Report:
+        now = self._clock.now()
+        revision = (await self._store.range(RangeRequest(range=KeyRange(b"/")))).revision
+        await self._watch_caches.definitions.wait_for_revision(revision)
+        mask = SecretMask()
+        request = PlanRequest(
+            changes=mask.apply_to_changes(body.changes),
+            survive=body.survive,
+            calls_webhooks=body.calls_webhooks,
+            user=Identity(name=user.name, groups=user.groups, uid=user.uid, extra=dict(user.extra)),
+            settings=self._settings,
+            revision=str(revision),
+            now=now.strftime("%Y-%m-%dT%H:%M:%SZ"),
+        )
+        unreadable: list[Subject] = []
+        catalogue = self._watch_caches.catalogue
+        objects = capture_objects(self._store, catalogue, revision, mask, unreadable)
+        try:
+            async with aclosing(objects):
+                report = await run_sandbox(request, objects)
+        except Invalid as error:
+            raise bad_request(error.message) from error
+        except Exhausted as error:  # Not 429, which clients repeat.
+            raise StatusError("RequestEntityTooLarge", error.message) from error
+        missing = [unknown("Unreadable", _UNREADABLE, subject) for subject in unreadable]
+        return replace(report, unknowns=[*report.unknowns, *missing])

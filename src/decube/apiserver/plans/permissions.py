@@ -1,0 +1,158 @@
+"""Applies a user's permissions to the changes of a plan, and to its report.
+
+The sandbox authorizes each write again, by the roles of its copy. The checks here keep users
+without permissions from starting one.
+
+A filtered report does not depend on what was left out: not even its verdict tells that another
+team's pods would be preempted.
+"""
+
+from __future__ import annotations
+
+from functools import cache
+from itertools import takewhile
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+
+from decube.apiserver.http.request_info import ResourceRequest
+from decube.kube import kinds
+from decube.kube.errors import StatusError, bad_request
+from decube.kube.kinds import ResourceKind
+from decube.plans.api import unknown
+from decube.plans.types import Apply, Delete, Drain, Report, Scale, Update, verdict_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from decube.access.users import User
+    from decube.apiserver.auth.access_control import ApiServerAccessControl
+    from decube.plans.api import PlanBody
+    from decube.plans.types import Change, Entry, Subject
+    from decube.registry.cache.catalogue import KindCatalogue
+
+_LIST_NODES: Final = ResourceRequest(kinds.NODES, "list")
+_PARTIAL_VIEW: Final = unknown(
+    "PartialView", "effects on objects that you may not read are left out, also from the verdict"
+)
+
+
+def required_permissions(catalogue: KindCatalogue, body: PlanBody) -> Iterator[ResourceRequest]:
+    """Yield the requests that the user must be allowed to make. Raises `StatusError`."""
+    if body.survive:
+        yield _LIST_NODES
+    defines_kinds = False
+    for change in body.changes:
+        if not isinstance(change, Apply):
+            yield from _permissions_of(change)
+            continue
+        api_version, kind_name, namespace, name = _identify(change)
+        if kind := catalogue.resolve_group_kind(api_version.rpartition("/")[0], kind_name):
+            scope = (namespace or "default") if kind.is_namespaced else ""
+            verb = "update" if isinstance(change, Update) else "patch"
+            yield ResourceRequest(kind, verb, scope, name)
+            defines_kinds |= kind.kind == "CustomResourceDefinition"
+        elif not defines_kinds:
+            raise bad_request(f"the server has no {kind_name} in {api_version}")
+
+
+def _permissions_of(change: Change) -> Iterator[ResourceRequest]:
+    if isinstance(change, Delete):
+        kind = _kind_named(change.group, change.resource)
+        yield ResourceRequest(kind, "delete", change.namespace, change.name)
+    elif isinstance(change, Scale):
+        kind = _kind_named(change.group, change.resource)
+        yield ResourceRequest(kind, "patch", change.namespace, change.name, "scale")
+    elif isinstance(change, Drain):
+        yield ResourceRequest(kinds.NODES, "patch", name=change.node)
+        yield ResourceRequest(kinds.PODS, "list")
+    else:
+        yield _LIST_NODES  # No request loses or adds a machine: these are questions about nodes.
+
+
+def _identify(change: Apply) -> tuple[str, str, str, str]:
+    manifest = change.manifest
+    if isinstance(metadata := manifest.get("metadata"), dict):
+        api_version, kind = manifest.get("apiVersion"), manifest.get("kind")
+        found = (api_version, kind, metadata.get("namespace") or "", metadata.get("name"))
+        match found:
+            case (str(version), str(kind), str(namespace), str(name)) if name:
+                return version, kind, namespace, name
+    raise bad_request("a manifest needs the strings apiVersion, kind and metadata.name")
+
+
+def _kind_named(group: str, resource: str) -> ResourceKind:
+    """Return as much of a kind as authorization needs. It may exist only in the sandbox."""
+    return ResourceKind(
+        group=group, version="", resource=resource, kind="", is_namespaced=True, verbs=()
+    )
+
+
+class ReportFilter:
+    """Removes from a report what one user may not read."""
+
+    def __init__(self, access: ApiServerAccessControl, user: User) -> None:
+        self._access = access
+        self._user = user
+        self._may_read = cache(self._is_authorized)
+
+    def apply(self, report: Report) -> Report:
+        """Return the report for the user."""
+        try:
+            self._access.require_cluster_admin(self._user, "read whole plans")
+        except StatusError:
+            return self._filter_report(report)
+        return report
+
+    def _filter_report(self, report: Report) -> Report:
+        entries = self._filter(report.entries)
+        losses = [
+            replace(loss, entries=self._filter(loss.entries))
+            for loss in report.losses
+            if self._may_list("nodes")
+        ]
+        knows_load = self._may_list("nodes") and self._may_list("pods")
+        # A new report, so that a field is hidden until somebody has decided who may see it.
+        return Report(
+            verdict=verdict_of(entries, losses),
+            revision=report.revision,
+            entries=entries,
+            existing=self._filter(report.existing),
+            unknowns=[*self._filter(report.unknowns), _PARTIAL_VIEW],
+            capacity=report.capacity if knows_load else [],
+            losses=losses,
+            is_settled=report.is_settled,
+        )
+
+    def _filter(self, entries: list[Entry]) -> list[Entry]:
+        return [
+            self._filter_details(entry)
+            for entry in entries
+            if entry.change is not None or self._may_see(entry.subject)
+        ]
+
+    def _filter_details(self, entry: Entry) -> Entry:
+        causes = list(takewhile(lambda cause: self._may_see(cause.subject), entry.causes))
+        pods = entry.pods if self._may_list("pods", entry.subject.namespace) else []
+        if not self._may_list("nodes"):
+            pods = [replace(pod, from_node="", to_node="") for pod in pods]
+        return replace(entry, causes=causes, pods=pods)
+
+    def _may_see(self, subject: Subject) -> bool:
+        if not subject.resource:
+            return True  # It is about the plan itself.
+        scope = subject.group, subject.resource, subject.namespace
+        return self._may_read(*scope, "") or self._may_read(*scope, subject.name)
+
+    def _may_list(self, resource: str, namespace: str = "") -> bool:
+        return self._may_read("", resource, namespace, "")
+
+    def _is_authorized(self, group: str, resource: str, namespace: str, name: str) -> bool:
+        verb = "get" if name else "list"
+        try:
+            self._access.authorize(
+                self._user, ResourceRequest(_kind_named(group, resource), verb, namespace, name)
+            )
+        except StatusError:
+            return False
+        return True

@@ -1,0 +1,75 @@
+"""The option `--plan` of commands that change the cluster."""
+
+import sys
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Annotated, Any
+
+from cyclopts import Parameter
+
+from decube.cli.terminal.confirmation import confirm
+
+if TYPE_CHECKING:
+    from decube.cli.orchestrator.manifests import Definitions
+    from decube.cli.orchestrator.options import Cluster, Session, WaitingCluster
+    from decube.cli.orchestrator.wait import ObjectRef
+    from decube.plans.types import Change, Report
+
+PlanFirst = Annotated[
+    bool, Parameter(name="--plan", negative=(), help="Show the consequences, and ask first.")
+]
+
+
+def confirm_plan(
+    cluster: "Cluster | WaitingCluster",
+    changes_of: "Callable[[Session], Awaitable[list[Change]]]",
+    *,
+    yes: bool,
+) -> None:
+    """Show the plan of changes, and ask. Raises `DecubeError` unless they may be made."""
+    from decube.cli.orchestrator.plans.output import terminal_lines
+    from decube.cli.orchestrator.plans.planner import make_plan
+    from decube.plans.api import PlanBody
+
+    async def work(session: "Session") -> "Report":
+        return await make_plan(session, PlanBody(changes=await changes_of(session)))
+
+    report = cluster.run(work)
+    # Beside the question: standard output has the command's own result.
+    print(*terminal_lines(report, is_wide=False), sep="\n", file=sys.stderr)
+    confirm("do this harm" if report.verdict == "harm" else "make these changes", yes=yes)
+
+
+def confirm_apply(
+    cluster: "Cluster", definitions: "Definitions", *, force: bool, yes: bool
+) -> None:
+    """Like `confirm_plan`, for the objects of files."""
+    from decube.cli.orchestrator.plans.changes import applies_of
+
+    confirm_plan(cluster, lambda s: applies_of(s, cluster, definitions, force=force), yes=yes)
+
+
+def confirm_deletion(
+    cluster: "WaitingCluster",
+    find: "Callable[[Session], Awaitable[list[ObjectRef]]]",
+    propagation: "Any",  # noqa: ANN401 - a `propagationPolicy`
+    *,
+    yes: bool,
+) -> None:
+    """Like `confirm_plan`, for the deletion of objects."""
+    from decube.cli.orchestrator.plans.changes import deletion_of
+
+    async def changes(session: "Session") -> "list[Change]":
+        found = await find(session)
+        return [deletion_of(ref.kind, ref.namespace, ref.name, propagation) for ref in found]
+
+    confirm_plan(cluster, changes, yes=yes)
+
+
+def confirm_drain(cluster: "WaitingCluster", node: str, *, yes: bool) -> None:
+    """Like `confirm_plan`, for the drain of a node."""
+    from decube.plans.types import Drain
+
+    async def changes(_: "Session") -> "list[Change]":
+        return [Drain(node=node)]
+
+    confirm_plan(cluster, changes, yes=yes)

@@ -1,0 +1,1 @@
+"""`decube plan`, which combines manifests, Compose files and operations on nodes."""

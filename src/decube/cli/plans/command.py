@@ -1,0 +1,161 @@
+"""`decube plan`: shows what changes would do to a cluster."""
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Annotated, Final, Literal
+
+from cyclopts import App, Parameter
+
+from decube.cli.options import OUTPUT
+from decube.cli.orchestrator.manifests import Recursive
+from decube.cli.orchestrator.options import Cluster, Session, parse_named_targets
+from decube.cli.plans.files import PlanFiles, read_files
+from decube.cli.terminal.output import print_line, print_object
+from decube.kit.errors import Invalid
+
+if TYPE_CHECKING:
+    from decube.client.kubernetes.discovery import ResourceMapper
+    from decube.plans.types import Change, Report
+
+app = App(name="plan", version_flags=[])
+EXIT_CODES: Final = {"no-change": 0, "safe": 40, "harm": 41}
+
+
+@Parameter(name="*", negative=())
+@dataclass(frozen=True, kw_only=True)
+class Operations:
+    """The changes that are not in files."""
+
+    scale: Annotated[
+        tuple[str, ...], Parameter(help="TYPE/NAME=REPLICAS, like deploy/web=5. Can be repeated.")
+    ] = ()
+    delete: Annotated[tuple[str, ...], Parameter(help="TYPE/NAME to delete. Can be repeated.")] = ()
+    drain: Annotated[tuple[str, ...], Parameter(help="A node to drain. Can be repeated.")] = ()
+    lose: Annotated[
+        tuple[str, ...], Parameter(help="A node that fails and stays away. Can be repeated.")
+    ] = ()
+    add_machines: Annotated[int, Parameter(help="The number of new nodes.")] = 0
+    like: Annotated[
+        str, Parameter(help="The node that new ones resemble; by default the largest.")
+    ] = ""
+    cpu: Annotated[str, Parameter(help="The CPUs of each new node, like 8.")] = ""
+    memory: Annotated[str, Parameter(help="The memory of each new node, like 32Gi.")] = ""
+
+    def validate(self) -> None:
+        """Raise `Invalid` for options that are wrong in any cluster."""
+        from decube.plans.types import MACHINES_ADDED_MAX
+
+        if not 0 <= self.add_machines <= MACHINES_ADDED_MAX:
+            message = f"--add-machines must be from 1 to {MACHINES_ADDED_MAX}"
+            raise Invalid(message, field="add-machines")
+        if (self.like or self.cpu or self.memory) and not self.add_machines:
+            raise Invalid("--like, --cpu and --memory need --add-machines", field="add-machines")
+        for argument in self.scale:
+            _parse_scale(argument)
+
+    def new_machines(self) -> "list[Change]":
+        """Return the addition of machines, if there is one."""
+        from decube.plans.types import AddMachines
+
+        like = _node_name(self.like)
+        added = AddMachines(count=self.add_machines, like=like, cpu=self.cpu, memory=self.memory)
+        return [added] if self.add_machines else []
+
+    def other_changes(self, session: Session, kinds: "ResourceMapper") -> "list[Change]":
+        """Return the other changes in their order. Raises `DecubeError`."""
+        from decube.cli.orchestrator.plans.changes import deletion_of
+        from decube.plans.types import Drain, LoseMachine, Scale
+
+        changes: list[Change] = []
+        for target, replicas in map(_parse_scale, self.scale):
+            for kind, (name,) in parse_named_targets(kinds, [target]):
+                if "scale" not in kind.subresources:
+                    hint = "deployments, replicasets and statefulsets can"
+                    raise Invalid(f"{kind.plural} cannot be scaled", hint=hint)
+                scope = {"group": kind.group, "namespace": session.namespace_of(kind)}
+                changes.append(Scale(resource=kind.plural, name=name, replicas=replicas, **scope))
+        for target in self.delete:
+            for kind, (name,) in parse_named_targets(kinds, [target]):
+                changes.append(deletion_of(kind, session.namespace_of(kind), name))
+        changes += [Drain(node=_node_name(node)) for node in self.drain]
+        return changes + [LoseMachine(node=_node_name(node)) for node in self.lose]
+
+
+@app.default
+def plan(
+    *,
+    file: PlanFiles = (),
+    recursive: Recursive = False,
+    force_conflicts: Annotated[
+        bool, Parameter(negative=(), help="Change fields that another program manages.")
+    ] = False,
+    operations: Operations = Operations(),
+    survive: Annotated[
+        int, Parameter(help="1 also tries the loss of each machine in turn, after the changes.")
+    ] = 0,
+    webhooks: Annotated[
+        bool, Parameter(negative=(), help="Call admission webhooks, as dry runs.")
+    ] = False,
+    cluster: Cluster = Cluster(),
+    output: Annotated[Literal["table", "wide", "markdown", "json", "yaml"], OUTPUT] = "table",
+) -> int:
+    """Show what changes would do to the cluster, without making them.
+
+    The real admission, controllers and scheduler run on a copy of the cluster.
+    New machines come first, then files, scaling, deletions, drains and losses.
+    With --kubeconfig, any Kubernetes cluster works: it is only read. Exits with
+    0 if nothing changes, with 40 for a safe change, and with 41 for harm. See
+    `decube manual plans`.
+
+    For example:
+
+        decube plan -f shop/
+        decube plan --drain worker-1 --add-machines 1
+        decube plan --scale deploy/web=20 --delete pvc/data -n shop
+        decube plan --survive 1 --kubeconfig ~/.kube/config
+        decube plan -f compose.yaml -o markdown
+    """
+    import msgspec
+
+    from decube.cli.orchestrator.plans.changes import applies_of
+    from decube.cli.orchestrator.plans.output import markdown_lines, terminal_lines
+    from decube.cli.orchestrator.plans.planner import make_plan
+    from decube.plans.api import PlanBody
+
+    if survive not in (0, 1):
+        hint = "name several machines with --lose"
+        raise Invalid("--survive can only be 1", field="survive", hint=hint)
+    operations.validate()
+    if not file and not survive and operations == Operations():
+        hint = "give --file, --scale, --delete, --drain, --lose, --add-machines or --survive 1"
+        raise Invalid("there is nothing to plan", hint=hint)
+    definitions, compose = read_files(file, recursive=recursive)
+
+    async def work(session: Session) -> "Report":
+        kinds = await session.kinds()
+        changes = operations.new_machines()
+        changes += await applies_of(session, cluster, definitions, force=force_conflicts)
+        if compose is not None:
+            changes += await compose.changes(session, cluster.namespace)
+        changes += operations.other_changes(session, kinds)
+        body = PlanBody(changes=changes, survive=survive, calls_webhooks=webhooks)
+        return await make_plan(session, body)
+
+    report = cluster.run(work)
+    if output in ("json", "yaml"):
+        print_object(msgspec.to_builtins(report), output)
+    elif output == "markdown":
+        print_line("\n".join(markdown_lines(report)))
+    else:
+        print_line("\n".join(terminal_lines(report, is_wide=output == "wide")))
+    return EXIT_CODES[report.verdict]
+
+
+def _parse_scale(argument: str) -> tuple[str, int]:
+    target, _, replicas = argument.rpartition("=")
+    if "/" not in target or not (replicas.isascii() and replicas.isdigit() and len(replicas) < 10):  # noqa: PLR2004 - int32
+        raise Invalid(f'"{argument}" is not TYPE/NAME=REPLICAS, like deploy/web=5', field="scale")
+    return target, int(replicas)
+
+
+def _node_name(argument: str) -> str:
+    return argument.removeprefix("node/").removeprefix("nodes/")

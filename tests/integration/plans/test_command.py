@@ -1,0 +1,128 @@
+"""`decube plan` and `--plan` with a real server, for its owner and for a team."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from tests.support.cli import InnerCli
+from tests.support.orchestrator.server import Orchestrator
+from tests.support.tools import require
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+SAFE, HARM, DENIED = 40, 41, 11
+ROUTE = "/decube/v1/change-plans"
+MANIFEST = "{apiVersion: v1, kind: Secret, metadata: {name: key}, stringData: {password: %s}}"
+
+
+def deployment(name: str, replicas: int, cpu: str, **spec: str) -> str:
+    container = {"name": "a", "image": "a:1", "resources": {"requests": {"cpu": cpu}}}
+    template = {"metadata": {"labels": {"app": name}}, "spec": {"containers": [container], **spec}}
+    selector = {"matchLabels": {"app": name}}
+    obj = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}}
+    return json.dumps(
+        obj | {"spec": {"replicas": replicas, "selector": selector, "template": template}}
+    )
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
+    with Orchestrator(tmp_path_factory.mktemp("server")) as running:
+        running.ensure_started()
+        with running.simulated_nodes(2):
+            for words in (
+                "namespace shop",
+                "priorityclass high --value=1000",
+                "rolebinding ann --clusterrole=edit --user=ann -n shop",
+            ):
+                running.kubectl("create", *words.split())
+            running.kubectl("apply", "-f", "-", given=deployment("payroll", 2, "1"))
+            running.kubectl("rollout", "status", "deployment/payroll")
+            yield running
+
+
+@pytest.fixture
+def cli(server: Orchestrator) -> InnerCli:
+    return InnerCli({"DECUBE_ADDRESS": server.rest_address})
+
+
+def post(server: Orchestrator, user: str, body: object, *, is_ok: bool = True) -> str:
+    arguments = ("create", f"--as={user}", "--raw", ROUTE, "-f", "-")
+    return server.kubectl(*arguments, given=json.dumps(body), is_ok=is_ok)
+
+
+def test_the_exit_code_tells_the_verdict_and_nothing_changes(
+    server: Orchestrator, cli: InnerCli
+) -> None:
+    same = cli("plan", "-f", "-", typed=deployment("payroll", 2, "1"))
+    assert (same.returncode, same.stdout.splitlines()[-1:]) == (0, ["No change."]), same
+    safe = cli("plan", "--scale", "deploy/payroll=3", "--add-machines", "1", "-o", "json")
+    assert (safe.returncode, json.loads(safe.stdout)["verdict"]) == (SAFE, "safe")
+    harm = cli("plan", "--drain", "simulated-0", "--lose", "simulated-1", "-o", "markdown")
+    assert harm.returncode == HARM, harm
+    assert "\n- deployment/payroll " in harm.stdout
+    assert "2/2" in server.kubectl("get", "deployment/payroll")
+    assert "SchedulingDisabled" not in server.kubectl("get", "nodes")
+
+
+def test_apply_asks_first_and_a_new_secret_value_is_a_change(
+    server: Orchestrator, cli: InnerCli
+) -> None:
+    asked = cli("apply", "--plan", "-f", "-", typed=MANIFEST % "one")
+    assert "secret/key" in asked.stderr
+    assert "--yes is required" in asked.stderr
+    assert "key" not in server.kubectl("get", "secrets")
+    server.kubectl("apply", "-f", "-", given=MANIFEST % "one")
+    assert cli("plan", "-f", "-", typed=MANIFEST % "one").returncode == 0
+    assert cli("plan", "-f", "-", typed=MANIFEST % "two").returncode == SAFE
+    assert cli("delete", "secret/key", "--plan", "--yes").stdout == "secret/key deleted\n"
+
+
+def test_a_team_learns_nothing_about_others(server: Orchestrator) -> None:
+    cpu = server.kubectl("get", "node/simulated-0", "-o", "jsonpath={.status.allocatable.cpu}")
+    manifest: dict[str, Any] = json.loads(deployment("big", 2, cpu, priorityClassName="high"))
+    manifest["metadata"]["namespace"] = "shop"
+    body = {"changes": [{"type": "apply", "manifest": manifest}]}
+    whole = post(server, "", body)
+    assert "payroll" in whole
+    assert json.loads(whole)["verdict"] == "harm"
+
+    own = post(server, "ann", body)
+    assert '"big"' in own
+    assert "payroll" not in own
+    assert "simulated-" not in own
+    assert (json.loads(own)["verdict"], json.loads(own)["capacity"]) == ("safe", [])
+
+
+@pytest.mark.parametrize(
+    ("body", "error"),
+    [
+        ({"survive": 1}, "Forbidden"),
+        ({"changes": [{"type": "drain", "node": "simulated-0"}]}, "Forbidden"),
+        ({"changes": [{"type": "scale", "resource": "deployments", "name": "a", "replicas": 0}]},
+         "Forbidden"),
+        ({"changes": [{"type": "apply", "manifest": {"kind": "Pod"}}]}, "a manifest needs"),
+        ({"user": {"name": "admin"}}, "unknown field `user`"),
+        ({}, "has no changes"),
+    ],
+)  # fmt: skip
+def test_a_request_is_rejected_before_it_starts_a_sandbox(
+    server: Orchestrator, body: object, error: str
+) -> None:
+    assert error in post(server, "ann", body, is_ok=False)
+
+
+def test_a_compose_file_is_planned_without_a_build(server: Orchestrator, tmp_path: Path) -> None:
+    path = str(require("decube-compose").parent)
+    cli = InnerCli({"DECUBE_ADDRESS": server.rest_address, "PATH": path})
+    (tmp_path / "Dockerfile").write_text("FROM scratch\n")
+    (tmp_path / "compose.yaml").write_text("name: blog\nservices:\n  app: {build: .}\n")
+    done = cli("plan", "-f", str(tmp_path))
+    assert done.returncode == SAFE, done
+    assert "deployment/app" in done.stdout
+    assert "does not see changes of the image" in done.stderr
+    assert "blog" not in server.kubectl("get", "namespaces")
