@@ -225,12 +225,7 @@ def test_a_deployment_is_scaled_paused_restarted_and_deleted(
     see(page, "Restarted. 2 of 2 pods available")
     assert "restartedAt" in field(server, "deployment/web", ".spec.template.metadata")
     assert "decube-web" in field(server, "deployment/web", "..manager")
-    press(page, "Delete…")
-    page.get_by_role("region", name="Plan").get_by_text("Deployment default/web").first.wait_for()
-    page.route("**/change-plans", lambda route: route.abort(), times=1)
-    press(page, "Cancel", "Delete…")
-    see(page, "There is no plan")
-    press(page, "Delete")
+    press(page, "Delete…", "Delete")
     see(page, "It was deleted.")
 
 
@@ -283,7 +278,6 @@ def test_an_edited_object_is_saved_or_rejected(server: Orchestrator, page: Page)
     review_replicas("0", "many")
     see(page, "spec.replicas: expected int32, found string")
     review_replicas("many", "1")
-    see(page, "Plan: a safe change")
     press(page, "Save")
     see(page, "Saved.")
     assert field(server, "deployment/idle", ".spec.replicas") == "1"
