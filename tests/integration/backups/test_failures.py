@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.integration.backups.test_volumes import PAUSE, Application
-from tests.integration.containers.test_local_volumes import decube
+from tests.integration.containers.test_local_volumes import decube, volumes
 from tests.support.nodes.agent import Cluster, cluster_of_one
 from tests.support.orchestrator.backups import restic_on_path
 from tests.support.waiting import wait_until
@@ -125,3 +125,27 @@ def test_a_restored_snapshot_does_not_replace_a_backup(cluster: Cluster) -> None
     wait_for_end(app, backup)
     app.backups.run("restore", backup, "--volume", "data", "--to-volume", "old")
     assert (app.files("old") / "file").read_text() == "good"
+
+
+@pytest.mark.slow
+def test_a_repeated_restore_keeps_files_that_a_pod_has_used(cluster: Cluster) -> None:
+    """A snapshot brought the waiting claim back, and the restore replaced its directory unasked."""
+    app, copy = Application(cluster, "source").start(), Application(cluster, "target")
+    (app.files() / "random").write_bytes(os.urandom(1 << 20))
+    app.backups.run("create")
+    pack = max(app.repository().glob("data/*/*"), key=lambda path: path.stat().st_size)
+    pack.write_bytes((content := pack.read_bytes())[::-1])
+    restore = ("restore", "--to-namespace", "target")
+    assert "has failed" in app.backups.error(*restore)
+    decube(cluster, "snapshots", "create", "waiting")
+    pack.write_bytes(content)
+    app.backups.run(*restore)
+    copy.wait_until_ready()
+    (newer := copy.files() / "newer").touch()
+    decube(cluster, "snapshots", "restore", "waiting", "--yes")
+    assert "--overwrite" in app.backups.error(*restore)
+    assert newer.exists()
+    wait_until(lambda: "Orphaned" in volumes(cluster, "list"), "the node's report")
+    volumes(cluster, "adopt", newer.parent.name)
+    copy.kubectl("wait", "--for=jsonpath={.status.phase}=Bound", "pvc/data")
+    assert (copy.files() / "newer").exists()

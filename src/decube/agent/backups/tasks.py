@@ -17,6 +17,7 @@ from decube.agent.backups.confinement import confine
 from decube.agent.backups.hooks import HookRunner
 from decube.agent.backups.moves import receive_volumes, send_volumes
 from decube.agent.backups.staging import Staging
+from decube.agent.volumes.local import LocalVolumeDirectoryStore
 from decube.backups import annotations as names
 from decube.backups.protocol import (
     BackupTask,
@@ -237,9 +238,15 @@ class BackupWorker:
     def _require_replaceable(self, task: RestoreTask, targets: list[VolumeTarget]) -> None:
         """Pods may wait for a directory that is missing, but must not use one that is replaced."""
         namespace = task.namespace
-        claims = {t.claim for t in targets if not t.is_new and (self._storage / t.volume).exists()}
+        # Only a directory that has had a volume has a record: a snapshot can make it new again.
+        record_of = LocalVolumeDirectoryStore(self._storage.parent).read_volume_metadata
+        existing = [target for target in targets if (self._storage / target.volume).exists()]
+        claims = {t.claim for t in existing if not t.is_new or record_of(t.volume)}
         if claims and not task.overwrite:
-            raise Conflict(f"the volume {min(claims)} has files again: use --overwrite")
+            raise Conflict(
+                f"the volume {min(claims)} has files again: see `decube volumes list`, or use "
+                "--overwrite"
+            )
         for pod in self._list_pods():
             for volume in pod["spec"].get("volumes", ()) if namespace_of(pod) == namespace else ():
                 if (claim := pvc_name_of_pod_volume(pod, volume)) in claims:
