@@ -90,6 +90,7 @@ class ImagesPart(Part):
             admits=lambda user: user.name != ANONYMOUS.name,
             interval_s=_POLL_S,
             is_namespaced=True,
+            needs_roles=True,
             is_local=True,
         )
         return (source,)

@@ -9,7 +9,7 @@ import pytest
 from tests.support.cli import Cli, InnerCli
 from tests.support.orchestrator.image_archives import Images, image_config, write_docker_archive
 from tests.support.orchestrator.server import Orchestrator
-from tests.support.orchestrator.teams import Teams, workload_spec
+from tests.support.orchestrator.teams import Member, Teams, workload_spec
 from tests.support.waiting import wait_until
 
 from decube.images.server.directory import digest_of
@@ -171,3 +171,20 @@ def test_an_empty_list_points_to_other_namespaces(teams: Teams) -> None:
     done = InnerCli({"KUBECONFIG": str(teams.server.kubeconfig)})("images", "list")
     assert done.returncode == 0
     assert "no images in the namespace default\n  -A shows all" in done.stderr
+
+
+@pytest.mark.slow
+def test_only_its_team_sees_the_problem_of_an_image(teams: Teams, tmp_path: Path) -> None:
+    """Without access control on the REST port, every team saw the names of all missing images."""
+    owner, neighbour = teams.add("owner"), teams.add("neighbour")
+    archive = write_docker_archive(tmp_path / "lost.tar", [b"lost"])
+    Images(teams.server, owner.token).push(archive, "-n", "owner")
+    layer = digest_of(b"lost").removeprefix("sha256:")
+    next((teams.server.directory / "data" / "images").rglob(f"*{layer}")).unlink()
+
+    def reasons(member: Member) -> list[str]:
+        problems = member.send_to_rest_port("GET", "/problems").body["problems"]
+        return [problem["reason"] for problem in problems if problem["source"] == "images"]
+
+    wait_until(lambda: reasons(owner) == ["ImageMissing"], "the image is missing", 120)
+    assert reasons(neighbour) == []
