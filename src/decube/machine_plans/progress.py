@@ -27,7 +27,7 @@ RESPONSE_S_MAX: Final = 45
 """For the first report of a step. An idle updater polls every five seconds."""
 HEARD_EVERY_S: Final = 15
 """Reports without news are stored only this often."""
-_FIRST_VERSION: Final = (0, 3)
+_FIRST_VERSION: Final = (0, 4)
 _NAMES_MAX: Final = 10
 _SETUP: Final = "`sudo decube upgrade --trust-key KEY`"
 _NO_UPDATER: Final = (

@@ -229,7 +229,7 @@ KEY_TESTS = {
         "unit/notifications/test_settings.py::test_the_section_wins_over_its_earlier_name",
     ),
     "alerts.delay": "integration/alerts/test_one_server.py::"
-    "test_a_failing_backup_causes_one_mail_and_one_when_resolved",
+    "test_a_failing_snapshot_causes_one_mail_and_one_when_resolved",
     "jobs.notifications.use_proxy": "unit/jobs/notifications/test_settings.py::"
     "test_webhooks_use_the_proxy_only_on_request",
     "api.rest.idle_timeout": f"{SETTINGS}::test_an_idle_connection_to_rest_is_closed",
