@@ -18,6 +18,7 @@ from decube.kube import kinds
 from decube.kube.errors import StatusError, bad_request, ignore_status, not_found
 from decube.kube.metadata import annotations_of, key_of, uid_of
 from decube.kube.pods import MIRROR_ANNOTATION
+from decube.model.https import ISSUER_KEY
 from decube.plan_sandbox.machines import new_nodes
 from decube.plan_sandbox.subjects import new_subject
 from decube.plans.manifests import comparable_json, without_string_data
@@ -156,6 +157,9 @@ class ChangeMaker:
             for warning in dict.fromkeys(options.warnings):
                 self._record("object", "warning", "AdmissionWarning", warning)
             self._note_operator(kind)
+            if kind is kinds.INGRESSES and ISSUER_KEY in annotations_of(new or {}):
+                message = "is assumed to get its certificate"
+                plane.unknowns.add(self._subject, "CertificateAssumed", message)
         if old is None and _comes_first(change):
             await asyncio.sleep(_ESTABLISH_S)
 

@@ -76,6 +76,7 @@ class ControlPlane:
 
     def __init__(self, store: MemoryStore, request: PlanRequest, start: datetime) -> None:
         self.store, self.settings, self.unknowns = store, request.settings, Unknowns()
+        self.identity = request.user
         self.lost_nodes: dict[str, float] = {}
         """When each lost node sent its last heartbeat."""
         self._start, self._calls_webhooks = start, request.calls_webhooks
@@ -85,7 +86,7 @@ class ControlPlane:
         self.caches = caches = WatchCacheManager(self.keys)
         listers = self._listers = ObjectLister(self.keys, caches, clock)
         listers.may_call_webhook = self._may_call_webhook
-        if not request.calls_webhooks:
+        if not request.calls_webhooks or self.settings.is_foreign:
             listers.converter = _RelabellingConverter(listers.webhook_connections, self.unknowns)
         self._networks = ClusterNetworks(
             self.settings.pod_network or DEFAULT_NETWORKS.pod_network,
@@ -182,12 +183,21 @@ class ControlPlane:
         )
 
     def _may_call_webhook(self, kind: ResourceKind, name: str, is_safe: bool) -> bool:  # noqa: FBT001
-        if self._calls_webhooks and is_safe:
+        if not self._calls_webhooks:
+            why = "that was not requested"
+        elif not is_safe:
+            why = "it has side effects"
+        elif self.settings.is_foreign and self._runs_in_cluster(kind, name):
+            why = "only the cluster reaches its Service"  # Here, others may have its pods' IPs.
+        else:
             return True
-        why = "it has side effects" if self._calls_webhooks else "that was not requested"
         message = f"may change or reject objects, but was not called, because {why}"
         self.unknowns.add(new_subject(kind, "", name), "WebhookNotCalled", message)
         return False
+
+    def _runs_in_cluster(self, kind: ResourceKind, name: str) -> bool:
+        webhooks = (self.get(kind, "", name) or {}).get("webhooks") or ()
+        return any(webhook["clientConfig"].get("service") for webhook in webhooks)
 
 
 class _HeartbeatStore(NodeLeaseStore):

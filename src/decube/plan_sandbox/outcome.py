@@ -15,6 +15,7 @@ from decube.kube.node_affinity import NodeSelectorMatcher
 from decube.kube.nodes import ready_condition_status
 from decube.kube.pods import TERMINAL_PHASES
 from decube.kube.resource_lists import parse_resources, pod_requests, resource_list_to_integers
+from decube.plan_sandbox.read_permissions import ReadPermissions
 from decube.plan_sandbox.subjects import new_subject, subject_of
 from decube.plan_sandbox.workloads import WorkloadOutcome, summarize_workloads
 from decube.plans.types import Availability, Cause, Entry, Subject
@@ -61,6 +62,7 @@ class OutcomeReader:
     async def read(self, *, is_complete: bool) -> Outcome:
         """Return the outcome; with `is_complete` also the capacity and all problems."""
         plane, tracker = self._plane, self._tracker
+        self._may_read = ReadPermissions(plane).may_read
         nodes = [node for node in plane.objects(kinds.NODES) if self._accepts_pods(node)]
         outcome = Outcome(
             workloads=summarize_workloads(plane, tracker),
@@ -97,7 +99,7 @@ class OutcomeReader:
             return []
         try:
             found = await self._plane.diagnoser.diagnose(
-                kind, subject.namespace, subject.name, _may_read_all
+                kind, subject.namespace, subject.name, self._may_read
             )
         except StatusError:
             return []
@@ -112,7 +114,7 @@ class OutcomeReader:
         ]
 
     async def _problems(self, touched: Collection[Subject]) -> list[Entry]:
-        problems = await self._plane.diagnoser.list_problems(_may_read_all)
+        problems = await self._plane.diagnoser.list_problems(self._may_read)
         entries = []
         for problem in sorted(
             problems, key=lambda found: _subject_of_problem(found) not in touched
@@ -224,10 +226,6 @@ def _is_caused_by_sandbox(problem: Problem) -> bool:
     """Return whether a problem comes from having no metrics, and no later runs of CronJobs."""
     lacks_metrics = problem.kind == "HorizontalPodAutoscaler" and problem.reason.endswith("Metric")
     return lacks_metrics or (problem.kind, problem.reason) == ("CronJob", "MissedSchedule")
-
-
-def _may_read_all(*_: object) -> bool:
-    return True
 
 
 def _subject_of_problem(problem: Problem) -> Subject:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from tests.support.cli import InnerCli
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.plan_clusters import manifest
 from tests.support.tools import require
 
 if TYPE_CHECKING:
@@ -84,9 +85,9 @@ def test_apply_asks_first_and_a_new_secret_value_is_a_change(
 
 def test_a_team_learns_nothing_about_others(server: Orchestrator) -> None:
     cpu = server.kubectl("get", "node/simulated-0", "-o", "jsonpath={.status.allocatable.cpu}")
-    manifest: dict[str, Any] = json.loads(deployment("big", 2, cpu, priorityClassName="high"))
-    manifest["metadata"]["namespace"] = "shop"
-    body = {"changes": [{"type": "apply", "manifest": manifest}]}
+    big: dict[str, Any] = json.loads(deployment("big", 2, cpu, priorityClassName="high"))
+    big["metadata"]["namespace"] = "shop"
+    body = {"changes": [{"type": "apply", "manifest": big}]}
     whole = post(server, "", body)
     assert "payroll" in whole
     assert json.loads(whole)["verdict"] == "harm"
@@ -126,3 +127,27 @@ def test_a_compose_file_is_planned_without_a_build(server: Orchestrator, tmp_pat
     assert "deployment/app" in done.stdout
     assert "does not see changes of the image" in done.stderr
     assert "blog" not in server.kubectl("get", "namespaces")
+
+
+def test_problems_are_diagnosed_with_the_permissions_of_the_user(server: Orchestrator) -> None:
+    """The reason of a problem was that of its root cause, also if the user may not read that."""
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    claim = manifest("v1", "PersistentVolumeClaim", "a", spec=spec | {"storageClassName": "gold"})
+    claim["metadata"]["namespace"] = "shop"
+    body = {"changes": [{"type": "apply", "manifest": claim}]}
+    assert "StorageClassNotFound" in post(server, "", body)
+    own = post(server, "ann", body)
+    assert "StorageClassNotFound" not in own
+    assert "WebhooksNotCalled" in own
+
+
+def test_a_masked_certificate_is_no_problem_and_hides_none(cli: InnerCli) -> None:
+    """Each Ingress with a certificate was said to wait for it, instead of its real problem."""
+    backend = {"service": {"name": "absent", "port": {"number": 80}}}
+    spec = {"defaultBackend": backend, "tls": [{"hosts": ["a.example.com"], "secretName": "tls"}]}
+    ingress = manifest("networking.k8s.io/v1", "Ingress", "web", spec=spec)
+    ingress["metadata"]["annotations"] = {"decube.io/certificate": "cluster-ca"}
+    shown = cli("plan", "-f", "-", typed=json.dumps(ingress)).stdout
+    assert "waits for a certificate" not in shown
+    assert "service/absent does not exist" in shown
+    assert "is assumed to get its certificate" in shown

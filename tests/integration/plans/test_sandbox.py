@@ -244,3 +244,20 @@ def test_unknown_fields_and_kinds_of_another_cluster_are_no_change(cluster: list
 def test_sandbox_is_stopped_at_its_limits(cluster: list[bytes], limits: SandboxLimits) -> None:
     with pytest.raises(Exhausted, match="the plan"):
         asyncio.run(run_sandbox(PlanRequest(), cluster, limits))
+
+
+def test_the_pods_of_another_cluster_get_no_calls_of_webhooks(cluster: list[bytes]) -> None:
+    """The command dialled their IPs, which in its own network can be those of strangers."""
+    rule = {"apiGroups": [""], "apiVersions": ["*"], "operations": ["*"], "resources": ["secrets"]}
+    webhook = {
+        "name": "secrets.example.com",
+        "rules": [rule],
+        "clientConfig": {"service": {"namespace": "default", "name": "absent"}},
+        "sideEffects": "None",
+        "admissionReviewVersions": ["v1"],
+    }
+    kind = ("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration")
+    changes = (manifest(*kind, "policy", webhooks=[webhook]), manifest("v1", "Secret", "new"))
+    report = plan(cluster, *changes, calls_webhooks=True, settings=ClusterSettings(is_foreign=True))
+    assert report.verdict == "safe"
+    assert "only the cluster reaches" in lines(report.unknowns)[0]

@@ -71,7 +71,8 @@ class PlanHandler:
 
     async def handle(self, user: User, request: ApiRequest) -> Response:
         """Respond with the report of a plan. Raises `StatusError` and `DecubeError`."""
-        result, report = "rejected", None
+        result = "rejected"
+        report: Report | None = None
         try:
             body = await self._read_and_authorize(user, request)
             request.release_seat()  # Plans have their own queue, and must not fill the API's.
@@ -83,13 +84,16 @@ class PlanHandler:
                     result = "failed"
                     with self._metrics.durations.time():
                         report = await self._plan(user, body)
-            result = "abandoned" if report is None else "done"
+                    result = "done"
+            if result != "done":
+                result = "abandoned"
         finally:
             on_disconnect(request.scope, None)
             self._metrics.results.labels(result).inc()
         if report is None:
             raise StatusError("ServiceUnavailable", "the client has left, or the server stops")
-        return json_response(ReportFilter(self._access, user).apply(report))
+        visible = ReportFilter(self._access, user).apply(report, calls_webhooks=body.calls_webhooks)
+        return json_response(visible)
 
     async def _read_and_authorize(self, user: User, request: ApiRequest) -> PlanBody:
         if request.method != "POST":

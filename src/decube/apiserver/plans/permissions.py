@@ -35,6 +35,14 @@ _LIST_NODES: Final = ResourceRequest(kinds.NODES, "list")
 _PARTIAL_VIEW: Final = unknown(
     "PartialView", "effects on objects that you may not read are left out, also from the verdict"
 )
+_WEBHOOKS_NOT_CALLED: Final = unknown(
+    "WebhooksNotCalled", "admission webhooks, if the cluster has any, were not called"
+)
+"""For users who may not list webhooks, and so do not get the entries that name them."""
+_WEBHOOK_KINDS: Final = (
+    kinds.MUTATING_WEBHOOK_CONFIGURATIONS,
+    kinds.VALIDATING_WEBHOOK_CONFIGURATIONS,
+)
 
 
 def required_permissions(catalogue: KindCatalogue, body: PlanBody) -> Iterator[ResourceRequest]:
@@ -96,15 +104,15 @@ class ReportFilter:
         self._user = user
         self._may_read = cache(self._is_authorized)
 
-    def apply(self, report: Report) -> Report:
+    def apply(self, report: Report, *, calls_webhooks: bool) -> Report:
         """Return the report for the user."""
         try:
             self._access.require_cluster_admin(self._user, "read whole plans")
         except StatusError:
-            return self._filter_report(report)
+            return self._filter_report(report, calls_webhooks=calls_webhooks)
         return report
 
-    def _filter_report(self, report: Report) -> Report:
+    def _filter_report(self, report: Report, *, calls_webhooks: bool) -> Report:
         entries = self._filter(report.entries)
         losses = [
             replace(loss, entries=self._filter(loss.entries))
@@ -112,13 +120,15 @@ class ReportFilter:
             if self._may_list("nodes")
         ]
         knows_load = self._may_list("nodes") and self._may_list("pods")
+        knows_webhooks = all(self._may_read(k.group, k.resource, "", "") for k in _WEBHOOK_KINDS)
+        notes = [] if calls_webhooks or knows_webhooks else [_WEBHOOKS_NOT_CALLED]
         # A new report, so that a field is hidden until somebody has decided who may see it.
         return Report(
             verdict=verdict_of(entries, losses),
             revision=report.revision,
             entries=entries,
             existing=self._filter(report.existing),
-            unknowns=[*self._filter(report.unknowns), _PARTIAL_VIEW],
+            unknowns=[*self._filter(report.unknowns), *notes, _PARTIAL_VIEW],
             capacity=report.capacity if knows_load else [],
             losses=losses,
             is_settled=report.is_settled,
