@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 NODE_PORT: Final = 30_080
 _PAUSE_S: Final = 0.1
 _TIMEOUT_S: Final = 30.0
+_NUMBERS: Final = itertools.count()
+"""Shared, because the objects of an earlier load stay in the cluster."""
 
 
 class Load:
@@ -64,10 +66,8 @@ class Load:
         servers = FailoverList(dict.fromkeys((preferred, *self._addresses)))
         destination = self._config.destination._replace(failover=servers)
         api = KubernetesClient(self._config._replace(destination=destination), timeout_s=_TIMEOUT_S)
-        for number in itertools.count():
-            if self._stopped.is_set():
-                break
-            name = f"{preferred.host}-{number}"
+        while not self._stopped.is_set():
+            name = f"{preferred.host}-{next(_NUMBERS)}"
             try:
                 await api.create(CONFIG_MAPS, "default", {"metadata": {"name": name}})
                 await api.get(CONFIG_MAPS, "default", name)
