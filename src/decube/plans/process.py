@@ -9,18 +9,23 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-import sys
 from collections.abc import AsyncIterable, AsyncIterator, Iterable
 from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 import msgspec
 
 from decube.kit.errors import Exhausted, Internal, Invalid
+from decube.kit.process.interpreter import python_command
 from decube.plans.types import PlanRequest, Report, SandboxLimits
 
 OUT_OF_MEMORY_EXIT_CODE: Final = 3
-_INHERITED_VARIABLES: Final = ("PYTHONPATH", "PYTHONHOME", "LD_LIBRARY_PATH", "TMPDIR", "TZDIR")
+_INHERITED_VARIABLES: Final = (
+    *("PYTHONPATH", "PYTHONHOME", "LD_LIBRARY_PATH", "TMPDIR", "TZDIR"),
+    *("SSL_CERT_FILE", "SSL_CERT_DIR"),  # for webhooks without a `caBundle`
+)
+_OOM_SCORE_ADJ_MAX: Final = "1000"
 _BATCH_BYTES: Final = 256 * 1024
 _SMALLER_PLAN: Final = "plan fewer changes at once"
 
@@ -44,7 +49,7 @@ async def run_sandbox(
     must come without their values. Raises `Exhausted` at a limit, `Invalid`, and `Internal`.
     """
     child = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-P", "-m", "decube.plan_sandbox"),
+        *python_command("-m", "decube.plan_sandbox"),
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.DEVNULL,
@@ -52,6 +57,7 @@ async def run_sandbox(
         start_new_session=True,
     )
     try:
+        _make_first_victim(child.pid)
         async with asyncio.timeout(limits.time_s):
             with suppress(ConnectionError):  # Its exit code says why it stopped reading.
                 await _send(child, (limits, request), objects)
@@ -65,6 +71,12 @@ async def run_sandbox(
                 os.killpg(child.pid, signal.SIGKILL)  # with its forks
             await child.wait()
     return _read_result(output, child.returncode, limits)
+
+
+def _make_first_victim(pid: int) -> None:
+    """Let the OOM killer take a sandbox before any pod. It would inherit the server's score."""
+    with suppress(OSError):  # Only Linux has this file.
+        Path(f"/proc/{pid}/oom_score_adj").write_text(_OOM_SCORE_ADJ_MAX, encoding="ascii")
 
 
 async def _send(
@@ -103,7 +115,8 @@ async def _iterate(objects: Iterable[bytes] | AsyncIterable[bytes]) -> AsyncIter
 
 def _read_result(output: bytes, exit_code: int | None, limits: SandboxLimits) -> Report:
     if exit_code in (OUT_OF_MEMORY_EXIT_CODE, -signal.SIGKILL):
-        message = f"the plan needs more than {limits.memory_bytes // 1024**2} MiB of memory"
+        limit = f"{limits.memory_bytes // 1024**2} MiB"
+        message = f"the plan needs more memory than its limit of {limit}, or than is free"
         raise Exhausted(message, hint=_SMALLER_PLAN)
     if exit_code:
         raise Internal(f"the sandbox of the plan ended with the exit code {exit_code}")

@@ -157,6 +157,7 @@ def test_a_laptop_logs_in_and_uses_a_cluster(laptop: Laptop, server: Orchestrato
     assert laptop("version") == f"decube {VERSION}\n"
 
     (laptop.home / "pod.yaml").write_text(POD, encoding="utf-16")
+    assert "stays Pending" in laptop("plan -f pod.yaml", exit_code=41)
     assert "created" in laptop("apply -f pod.yaml")
     assert "grüß" in laptop("get pod web -o yaml")
     assert "node" in laptop("why pod/web", exit_code=7)

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from decube.apiserver.plans.limits import PlanLimiter
+from decube.apiserver.plans.limits import PlanLimiter, sandbox_limits
 from decube.kube.errors import StatusError
 
 
@@ -27,3 +27,9 @@ async def test_a_user_runs_one_plan_and_queues_two() -> None:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
     assert not len(limiter)
+
+
+@pytest.mark.parametrize(("server_mib", "plan_mib"), [(512, 256), (2048, 512), (65536, 2048)])
+def test_plans_leave_memory_to_a_small_server(server_mib: int, plan_mib: int) -> None:
+    """Two plans of any user could take 4 GiB of a server with 2."""
+    assert sandbox_limits(server_mib * 2**20).memory_bytes == plan_mib * 2**20

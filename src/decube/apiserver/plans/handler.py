@@ -16,10 +16,11 @@ from msgspec.structs import replace
 from decube.access.users import ANONYMOUS
 from decube.apiserver.http.responses import Response, json_response
 from decube.apiserver.plans.capture import capture_objects
-from decube.apiserver.plans.limits import PlanLimiter, PlanMetrics
+from decube.apiserver.plans.limits import PlanLimiter, PlanMetrics, sandbox_limits
 from decube.apiserver.plans.permissions import ReportFilter, required_permissions
 from decube.kit.errors import Exhausted, Invalid
 from decube.kit.offload import estimate_json_cost, offload
+from decube.kit.process.memory_limit import memory_limit_bytes
 from decube.kube.errors import StatusError, bad_request
 from decube.plans.api import PlanBody, unknown
 from decube.plans.process import run_sandbox
@@ -66,6 +67,7 @@ class PlanHandler:
         self._settings = settings
         self._drain = drain
         self._clock = clock
+        self._limits = sandbox_limits(memory_limit_bytes())
         self._limiter = PlanLimiter()
         self._metrics = PlanMetrics(metrics, self._limiter)
 
@@ -137,10 +139,10 @@ class PlanHandler:
         objects = capture_objects(self._store, catalogue, revision, mask, unreadable)
         try:
             async with aclosing(objects):
-                report = await run_sandbox(request, objects)
+                report = await run_sandbox(request, objects, self._limits)
         except Invalid as error:
             raise bad_request(error.message) from error
         except Exhausted as error:  # Not 429, which clients repeat.
-            raise StatusError("RequestEntityTooLarge", error.message) from error
+            raise StatusError("RequestEntityTooLarge", f"{error.message}: {error.hint}") from error
         missing = [unknown("Unreadable", _UNREADABLE, subject) for subject in unreadable]
         return replace(report, unknowns=[*report.unknowns, *missing])

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from prometheus_client import Counter, Gauge, Histogram
 
 from decube.kube.errors import StatusError
+from decube.plans.types import SandboxLimits
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -23,6 +24,16 @@ ADMITTED_PER_USER_MAX: Final = 3
 WAIT_S_MAX: Final = 60
 _RETRY_AFTER_S: Final = 5
 _BUCKETS_S: Final = (0.5, 1, 2, 4, 8, 15, 30, 60, 120, 300)
+_MEMORY_BYTES_MIN: Final = 256 * 1024**2
+
+
+def sandbox_limits(server_memory_bytes: int | None) -> SandboxLimits:
+    """Return the limits of one plan. Those that run together leave half of a server's memory."""
+    limits = SandboxLimits()
+    if server_memory_bytes is None:
+        return limits
+    share = max(_MEMORY_BYTES_MIN, server_memory_bytes // (2 * RUNNING_MAX))
+    return SandboxLimits(memory_bytes=min(limits.memory_bytes, share))
 
 
 class PlanLimiter:
