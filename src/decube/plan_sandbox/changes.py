@@ -21,6 +21,7 @@ from decube.kube.pods import MIRROR_ANNOTATION
 from decube.model.https import ISSUER_KEY
 from decube.plan_sandbox.machines import new_nodes
 from decube.plan_sandbox.subjects import new_subject
+from decube.plan_sandbox.volume_moves import move_volume
 from decube.plans.manifests import comparable_json, without_string_data
 from decube.plans.types import (
     AddMachines,
@@ -46,7 +47,7 @@ if TYPE_CHECKING:
     from decube.kube.metadata import Object, ObjectKey
     from decube.plan_sandbox.control_plane import ControlPlane
     from decube.plan_sandbox.tracking import ClusterTracker
-    from decube.plans.types import Category, Identity, Severity
+    from decube.plans.types import Category, Identity, Severity, VolumeMove
 
 _DRAIN_S_MAX: Final = 600
 _DRAIN_RETRY_S: Final = 5
@@ -93,7 +94,7 @@ class ChangeMaker:
             case Scale():
                 await self._scale(change)
             case Drain():
-                await self._drain(change.node)
+                await self._drain(change.node, change.moves)
             case LoseMachine():
                 self._require_node(change.node, "get")
                 self._tracker.lose_node(change.node)
@@ -215,12 +216,16 @@ class ChangeMaker:
     async def _delete(self, change: Delete) -> None:
         target = self._resolve(change, "delete")
         options = DeleteOptions(propagation_policy=change.propagation)
-        await self._plane.registry.delete(
-            target.kind, *target.key, options, self._authorize(target)
-        )
+        write_options = self._authorize(target)
+        if change.ignore_not_found and self._plane.get(target.kind, *target.key) is None:
+            return
+        await self._plane.registry.delete(target.kind, *target.key, options, write_options)
         self._record("object", "info", "Deleted", "is deleted")
         if target.kind.custom is not None:
             self._note_operator(target.kind)
+        elif target.kind is kinds.NAMESPACES and not self._plane.settings.is_foreign:
+            message = "also loses its jobs and their runs, which the plan does not list"
+            self._plane.unknowns.add(self._subject, "JobsNotPlanned", message)
 
     async def _scale(self, change: Scale) -> None:
         target = self._resolve(change, "patch")._replace(subresource="scale")
@@ -251,7 +256,7 @@ class ChangeMaker:
             await self._plane.registry.create(kinds.NODES, node, WriteOptions())
         self._record("node", "info", "Added", f"get {count_of(len(nodes), 'new machine')}")
 
-    async def _drain(self, node: str) -> None:
+    async def _drain(self, node: str, moves: Sequence[VolumeMove]) -> None:
         options, plane = self._require_node(node, "patch"), self._plane
         self._authorize(ResourceRequest(kinds.PODS, "list"))
         revision = plane.store.revision
@@ -261,6 +266,8 @@ class ChangeMaker:
             lambda old: {**old, "spec": {**old.get("spec", {}), "unschedulable": True}},
             options,
         )
+        for move in moves:
+            self.entries.append(await move_volume(plane, move))
         is_changed, pods = plane.store.revision != revision, self._pods_to_evict(node)
         waiting = dict(pods)
         for waited_s in itertools.count(step=_DRAIN_RETRY_S):

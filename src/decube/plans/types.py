@@ -57,6 +57,7 @@ class Delete(_Change, frozen=True, kw_only=True, tag="delete"):
     group: str = ""
     namespace: str = ""
     propagation: Literal["Background", "Foreground", "Orphan"] = "Background"
+    ignore_not_found: bool = False
 
 
 class Scale(_Change, frozen=True, kw_only=True, tag="scale"):
@@ -69,10 +70,20 @@ class Scale(_Change, frozen=True, kw_only=True, tag="scale"):
     namespace: str = "default"
 
 
+class VolumeMove(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The claim of a local volume, and the node that gets its files."""
+
+    namespace: str
+    claim: str
+    node: str
+
+
 class Drain(_Change, frozen=True, kw_only=True, tag="drain"):
     """A cordon, and the eviction of all pods of a node except those of DaemonSets."""
 
     node: str
+    moves: list[VolumeMove] = []
+    """The local volumes that move with their pods."""
 
 
 class LoseMachine(_Change, frozen=True, kw_only=True, tag="lose"):

@@ -141,7 +141,11 @@ def test_drain_moves_volumes_on_request(db: Writer) -> None:
     db.kubectl("cordon", target)
     assert f"{target} is cordoned" in db.fail("drain", source, "--move-volumes")
     db.kubectl("uncordon", target)
-    assert f"to {target}" in db.succeed("drain", source, "--move-volumes")
+    assert "is stranded" in db.fail("drain", source, "--plan")
+    planned = db.fail("drain", source, "--move-volumes", "--plan")
+    assert f"moves to {target}" in planned
+    assert "Pending" not in planned
+    assert f"to {target}" in db.succeed("drain", source, "--move-volumes", "--plan", "--yes")
     db.assert_nothing_is_lost()
     db.succeed("drain", source, "--undo")
     assert "--move-volumes" in db.decube("drain", target).stderr

@@ -151,3 +151,14 @@ def test_a_masked_certificate_is_no_problem_and_hides_none(cli: InnerCli) -> Non
     assert "waits for a certificate" not in shown
     assert "service/absent does not exist" in shown
     assert "is assumed to get its certificate" in shown
+
+
+def test_the_options_of_a_command_apply_to_its_plan(server: Orchestrator, cli: InnerCli) -> None:
+    """A drain asked before it rejected its options, and an ignored object counted as harm."""
+    pinned = '--overrides={"spec":{"nodeName":"simulated-0"}}'
+    server.kubectl("run", "alone", "--image=a", pinned)
+    assert "it needs --force" in cli("drain", "simulated-0", "--plan").stderr
+    assert "Harm to pod/alone" in cli("drain", "simulated-0", "--plan", "--force").stderr
+    assert "does not work with --undo" in cli("drain", "simulated-0", "--plan", "--undo").stderr
+    assert "No change" in cli("delete", "pod/absent", "--plan", "--ignore-not-found").stderr
+    assert "SchedulingDisabled" not in server.kubectl("get", "nodes")

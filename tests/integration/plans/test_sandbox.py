@@ -25,6 +25,7 @@ from decube.plans.types import (
     Report,
     SandboxLimits,
     Scale,
+    VolumeMove,
 )
 
 
@@ -126,6 +127,14 @@ def test_drain_strands_a_local_volume_although_a_machine_is_added(cluster: list[
     assert reasons["persistentvolumeclaim/data-db-0"] == "VolumeStranded"
     assert (reasons["statefulset/db"], reasons["service/db"]) == ("Outage", "EndpointsLost")
     assert report.capacity[0].allocatable_after == report.capacity[0].allocatable_before
+
+
+def test_a_pod_follows_a_volume_that_the_drain_moves(cluster: list[bytes]) -> None:
+    """`drain --move-volumes --plan` said that the volume was stranded."""
+    move = VolumeMove(namespace="default", claim="data-db-0", node="new-4")
+    report = plan(cluster, AddMachines(), Drain(node=node_of_database(cluster), moves=[move]))
+    assert lines(report.entries, "volume") == ["persistentvolumeclaim/data-db-0 moves to new-4"]
+    assert "statefulset/db db-0 moves; is down for a while" in lines(report.entries)
 
 
 def test_budget_blocks_a_drain(cluster: list[bytes]) -> None:

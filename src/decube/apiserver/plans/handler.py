@@ -143,6 +143,7 @@ class PlanHandler:
         except Invalid as error:
             raise bad_request(error.message) from error
         except Exhausted as error:  # Not 429, which clients repeat.
-            raise StatusError("RequestEntityTooLarge", f"{error.message}: {error.hint}") from error
+            message = f"{error.message}: {error.details['hint']}"
+            raise StatusError("RequestEntityTooLarge", message) from error
         missing = [unknown("Unreadable", _UNREADABLE, subject) for subject in unreadable]
         return replace(report, unknowns=[*report.unknowns, *missing])

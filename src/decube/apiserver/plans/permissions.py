@@ -74,6 +74,8 @@ def _permissions_of(change: Change) -> Iterator[ResourceRequest]:
     elif isinstance(change, Drain):
         yield ResourceRequest(kinds.NODES, "patch", name=change.node)
         yield ResourceRequest(kinds.PODS, "list")
+        if change.moves:
+            yield _LIST_NODES
     else:
         yield _LIST_NODES  # No request loses or adds a machine: these are questions about nodes.
 

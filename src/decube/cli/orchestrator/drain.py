@@ -5,6 +5,7 @@ import itertools
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Final, cast
 
 from cyclopts import App, Parameter
@@ -84,24 +85,25 @@ def drain(  # noqa: C901 - one branch for each option
     For example:
 
         decube drain worker-1 --ignore-daemonsets
-        decube drain worker-1 --ignore-daemonsets --move-volumes
+        decube drain worker-1 --ignore-daemonsets --move-volumes --plan
         decube drain worker-1 --undo
     """
     name = node.removeprefix("node/").removeprefix("nodes/")
-    if plan and not undo:
-        confirm_drain(cluster, name, yes=yes)
+    if plan and undo:
+        raise Invalid("--plan does not work with --undo, which stops no pod", field="plan")
+    prepare = partial(_prepare, name, options, move_volumes=move_volumes, may_ask=not yes)
+    confirmed = None
+    if plan:
+        confirm_drain(cluster, name, confirmed := cluster.run(prepare), yes=yes)
 
     async def work(session: Session) -> None:
         kinds = await session.kinds()
         (nodes, _), (pods,) = parse_one_target(kinds, [f"node/{name}"]), kinds.named("pods")
         path = nodes.resource.path("", name)
-        await session.api.call("GET", path)
         evicted: list[str] = []
-        moves: list[Move] = []
-        if not undo:
-            # A rejection must leave the node as it was.
-            to_evict = plan_drain(await _list_pods_on_node(session, pods, name), options)
-            moves = await _plan_volume_moves(session, to_evict, is_requested=move_volumes)
+        moves = confirmed or []
+        if not undo and confirmed is None:
+            moves = await prepare(session)
         patch = {"spec": {"unschedulable": None if undo else True}}
         await session.api.call("PATCH", path, patch, media_type=STRATEGIC_MERGE_PATCH)
         if output == "table":
@@ -127,8 +129,19 @@ def drain(  # noqa: C901 - one branch for each option
     cluster.run(work)
 
 
+async def _prepare(
+    node: str, options: DrainOptions, session: Session, *, move_volumes: bool | None, may_ask: bool
+) -> list["Move"]:
+    """Check a drain, and return its moves of volumes. A rejection leaves the node as it was."""
+    kinds = await session.kinds()
+    (nodes, _), (pods,) = parse_one_target(kinds, [f"node/{node}"]), kinds.named("pods")
+    await session.api.call("GET", nodes.resource.path("", node))
+    to_evict = plan_drain(await _list_pods_on_node(session, pods, node), options)
+    return await _plan_volume_moves(session, to_evict, is_requested=move_volumes, may_ask=may_ask)
+
+
 async def _plan_volume_moves(
-    session: Session, pods: list["Pod"], *, is_requested: bool | None
+    session: Session, pods: list["Pod"], *, is_requested: bool | None, may_ask: bool
 ) -> list["Move"]:
     """Return the moves of the pods' local volumes, if the user wants them."""
     from decube.backups.types import MoveRequest
@@ -154,7 +167,7 @@ async def _plan_volume_moves(
     if is_requested is None:
         names = join_abbreviated(claims, _NAMES_MAX)
         report(f"pods with these local volumes cannot start on another node: {names}")
-        if not is_interactive():
+        if not (may_ask and is_interactive()):
             report("--move-volumes moves the volumes too")
             return []
         if not ask("Move the volumes to other nodes?"):

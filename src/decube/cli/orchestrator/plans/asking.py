@@ -1,14 +1,17 @@
 """The option `--plan` of commands that change the cluster."""
 
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Annotated, Any
 
 from cyclopts import Parameter
 
 from decube.cli.terminal.confirmation import confirm
+from decube.cli.terminal.errors import report
+from decube.kit.text import count_of
 
 if TYPE_CHECKING:
+    from decube.backups.types import Move
     from decube.cli.orchestrator.manifests import Definitions
     from decube.cli.orchestrator.options import Cluster, Session, WaitingCluster
     from decube.cli.orchestrator.wait import ObjectRef
@@ -33,10 +36,16 @@ def confirm_plan(
     async def work(session: "Session") -> "Report":
         return await make_plan(session, PlanBody(changes=await changes_of(session)))
 
-    report = cluster.run(work)
+    plan = cluster.run(work)
     # Beside the question: standard output has the command's own result.
-    print(*terminal_lines(report, is_wide=False), sep="\n", file=sys.stderr)
-    confirm("do this harm" if report.verdict == "harm" else "make these changes", yes=yes)
+    print(*terminal_lines(plan, is_wide=False), sep="\n", file=sys.stderr)
+    confirm("do this harm" if plan.verdict == "harm" else "make these changes", yes=yes)
+
+
+def warn_about_jobs(definitions: "Definitions") -> None:
+    """Say that a plan lacks the jobs of files: they are no objects of the Kubernetes API."""
+    if definitions.jobs:
+        report(f"warning: the plan leaves out {count_of(len(definitions.jobs), 'job')}")
 
 
 def confirm_apply(
@@ -53,23 +62,36 @@ def confirm_deletion(
     find: "Callable[[Session], Awaitable[list[ObjectRef]]]",
     propagation: "Any",  # noqa: ANN401 - a `propagationPolicy`
     *,
+    ignore_not_found: bool,
     yes: bool,
 ) -> None:
     """Like `confirm_plan`, for the deletion of objects."""
     from decube.cli.orchestrator.plans.changes import deletion_of
 
     async def changes(session: "Session") -> "list[Change]":
-        found = await find(session)
-        return [deletion_of(ref.kind, ref.namespace, ref.name, propagation) for ref in found]
+        return [
+            deletion_of(
+                ref.kind, ref.namespace, ref.name, propagation, ignore_not_found=ignore_not_found
+            )
+            for ref in await find(session)
+        ]
 
     confirm_plan(cluster, changes, yes=yes)
 
 
-def confirm_drain(cluster: "WaitingCluster", node: str, *, yes: bool) -> None:
-    """Like `confirm_plan`, for the drain of a node."""
-    from decube.plans.types import Drain
+def confirm_drain(
+    cluster: "WaitingCluster", node: str, moves: "Sequence[Move]", *, yes: bool
+) -> None:
+    """Like `confirm_plan`, for the drain of a node with these moves of its volumes."""
+    from decube.plans.types import Drain, VolumeMove
+
+    moved = [
+        VolumeMove(namespace=move.namespace, claim=claim, node=move.target)
+        for move in moves
+        for claim in sorted(move.claims)
+    ]
 
     async def changes(_: "Session") -> "list[Change]":
-        return [Drain(node=node)]
+        return [Drain(node=node, moves=moved)]
 
     confirm_plan(cluster, changes, yes=yes)

@@ -9,8 +9,7 @@ from decube.applications.objects import FIELD_MANAGER as DEPLOY_MANAGER
 from decube.applications.objects import needs_replacement
 from decube.cli.orchestrator.manifest_scalars import settle_scalars
 from decube.cli.orchestrator.manifests import FIELD_MANAGER, resolve_manifests
-from decube.cli.terminal.errors import report
-from decube.kit.text import count_of
+from decube.cli.orchestrator.plans.asking import warn_about_jobs
 from decube.plans.types import Apply, Change, Delete
 
 if TYPE_CHECKING:
@@ -27,8 +26,7 @@ async def applies_of(
     session: Session, cluster: Cluster, definitions: Definitions, *, force: bool
 ) -> list[Change]:
     """Return the changes of `decube apply`. Raises `DecubeError`."""
-    if definitions.jobs:
-        report(f"warning: the plan leaves out {count_of(len(definitions.jobs), 'job')}")
+    warn_about_jobs(definitions)
     if not definitions.objects:
         return []
     kinds = await session.kinds()
@@ -49,6 +47,8 @@ def deletion_of(
     namespace: str,
     name: str,
     propagation: Literal["Background", "Foreground", "Orphan"] = "Background",
+    *,
+    ignore_not_found: bool = False,
 ) -> Change:
     """Return the change of `decube delete`."""
     return Delete(
@@ -57,6 +57,7 @@ def deletion_of(
         namespace=namespace,
         name=name,
         propagation=propagation,
+        ignore_not_found=ignore_not_found,
     )
 
 
