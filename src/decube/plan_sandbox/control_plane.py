@@ -26,6 +26,7 @@ from decube.controllers.node_lifecycle.health import NODE_MONITOR_GRACE_S
 from decube.controllers.runtime.runner import run_controller
 from decube.kit.ids import RandomIds
 from decube.kube import kinds
+from decube.kube.service_accounts import TOKEN_SECRET_TYPE
 from decube.kube.usage.reports import ResourceUsageCache
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 from decube.model.reserved_addresses import ReservedAddressSet
@@ -155,6 +156,12 @@ class ControlPlane:
         """Return an object as it is stored now."""
         row = self.store.get(kind.key(namespace, name))
         return decode_stored_object(kind, row.value, row.mod_revision) if row else None
+
+    def knows_keys_of(self, secret: Object) -> bool:
+        """Return False for a Secret of another Kubernetes, or one that a token would fill."""
+        if secret.get("type") == TOKEN_SECRET_TYPE:
+            return "token" in (secret.get("data") or {})
+        return bool(secret.get("data")) or not self.settings.is_foreign
 
     def objects(self, kind: ResourceKind[ObjectT]) -> Iterator[ObjectT]:
         """Return all objects of a built-in kind."""

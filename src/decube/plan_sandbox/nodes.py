@@ -1,13 +1,15 @@
 """Plays the kubelets and volume provisioners, with the state machine of simulated nodes.
 
 Only pods that start or stop cost anything. A copied pod keeps its status, so a broken one stays
-broken, and so does its replacement. New containers are assumed to become ready.
+broken, and so does its replacement, unless it only waits for a ConfigMap or Secret. New containers
+whose references resolve are assumed to become ready.
 """
 
 from __future__ import annotations
 
 import asyncio
 import itertools
+import re
 from contextlib import suppress
 from datetime import datetime
 from ipaddress import IPv4Address
@@ -15,11 +17,13 @@ from typing import TYPE_CHECKING, Final
 
 from decube.agent.node_state.admission import check_kubelet_admission
 from decube.agent.simulation.pod_lifecycle import simulate_pod_sync
+from decube.agent.simulation.pod_references import find_unresolved_reference, waits_for_reference
 from decube.agent.simulation.pod_status import PodAddresses, SimulatedPodState, pod_status
 from decube.apiserver.diagnosis.view import STARTUP_S
+from decube.kit.errors import Denied, NotFound
 from decube.kit.net.ip_families import IPV4
 from decube.kube import kinds, local_volumes
-from decube.kube.errors import StatusError
+from decube.kube.errors import StatusError, not_found
 from decube.kube.metadata import annotations_of, key_of, name_of, with_annotations
 from decube.kube.nodes import ready_condition_status
 from decube.kube.pods import is_scheduled
@@ -37,6 +41,8 @@ from decube.registry.options import DeleteOptions, WriteOptions
 
 if TYPE_CHECKING:
     from decube.kube.api import Pod, PodStatus
+    from decube.kube.kinds import ResourceKind
+    from decube.kube.metadata import Object
     from decube.plan_sandbox.control_plane import ControlPlane
     from decube.plan_sandbox.tracking import ClusterTracker, PodState
     from decube.plans.types import Subject
@@ -50,6 +56,8 @@ _FIRST_POD_IP: Final = IPv4Address("240.0.0.1")
 """Reserved and not routed, so that the call of a webhook cannot reach a stranger."""
 _CLAIM_PREFIX: Final = kinds.PERSISTENT_VOLUME_CLAIMS.key_prefix.encode()
 _VOLUME_PREFIX: Final = kinds.PERSISTENT_VOLUMES.key_prefix.encode()
+_CONFIG_PREFIXES: Final = (kinds.CONFIG_MAPS.key_prefix.encode(), kinds.SECRETS.key_prefix.encode())
+_MISSING_CONFIG: Final = re.compile(r'(configmap|secret)s? "\S+" not found|(find|has no) key ')
 _STARTING: Final = (None, "ContainerCreating", "PodInitializing")
 
 
@@ -67,6 +75,8 @@ class SimulatedNodes:
         self._frozen = {pod.uid for pod in tracker.pods.values() if pod.node}
         """The uids of the pods whose status stays as it is."""
         self._broken: dict[tuple[Subject, str], PodStatus] = {}
+        self._waiting: set[bytes] = set()
+        """The keys of the pods that lack a ConfigMap, Secret or key."""
         self._start_times_s: dict[str, float] = {}
         self._addresses = itertools.count()
         self._find_unfinished_pods()
@@ -89,6 +99,10 @@ class SimulatedNodes:
             (POD_PREFIX, _CLAIM_PREFIX, _VOLUME_PREFIX)
         ):
             self._due.put_nowait(event.kv.key)
+        elif event.kv.key.startswith(_CONFIG_PREFIXES):
+            for key in sorted(self._waiting):
+                self._due.put_nowait(key)
+            self._waiting.clear()
 
     def _find_unfinished_pods(self) -> None:
         healthy = {
@@ -101,7 +115,7 @@ class SimulatedNodes:
                 self._due.put_nowait(key)
             elif state.is_active and not state.is_ready and self._is_up(state.node):
                 pod = self._read_pod(key)
-                if self._is_starting(pod):
+                if self._is_starting(pod) or _lacks_config(pod):
                     self._frozen.remove(state.uid)
                     self._due.put_nowait(key)
                 elif (state.workload, state.template) not in healthy and _is_failing(pod):
@@ -135,7 +149,7 @@ class SimulatedNodes:
             if clock.monotonic_s() < self._start_times_s[state.uid]:
                 return
         pod = self._read_pod(key)
-        new = self._next_version(key, state, pod)
+        new = await self._next_version(key, state, pod)
         if new is None:
             return
         registry = self._plane.registry
@@ -151,7 +165,7 @@ class SimulatedNodes:
         options = WriteOptions(subresource="status", is_validated=True)
         await self._plane.registry.update(kinds.PODS, key_of(pod), lambda _: pod, options)
 
-    def _next_version(self, key: bytes, state: PodState, pod: Pod) -> Pod | None:
+    async def _next_version(self, key: bytes, state: PodState, pod: Pod) -> Pod | None:
         now, status = self._plane.clock.now(), pod.get("status", {})
         containers = status.get("containerStatuses", ())
         address = status.get("podIP") or str(_FIRST_POD_IP + next(self._addresses))
@@ -164,6 +178,10 @@ class SimulatedNodes:
             if failure := self._failure_to_start(state, pod, addresses):
                 self._frozen.add(state.uid)
                 return {**pod, "status": failure}
+            if unresolved := await find_unresolved_reference(pod, self._get_config):
+                self._waiting.add(key)
+                waiting = unresolved.status(pod, addresses, now)
+                return None if waiting == status else {**pod, "status": waiting}
             pod = {**pod, "status": {**status, "containerStatuses": []}}
         elif state.is_active and not state.is_ready and _restarts(pod) >= _RESTARTS_MAX:
             return None
@@ -186,6 +204,16 @@ class SimulatedNodes:
         status["containerStatuses"] = broken.get("containerStatuses", [])
         status["initContainerStatuses"] = broken.get("initContainerStatuses", [])
         return status
+
+    async def _get_config(self, kind: ResourceKind, namespace: str, name: str) -> Object:
+        """Return a ConfigMap or Secret. Raises `NotFound`, or `Denied` if the copy cannot tell."""
+        obj: Object | None = self._plane.get(kind, namespace, name)
+        settings = self._plane.settings
+        if obj is None and kind.group_resource not in settings.unread:
+            raise NotFound(not_found(kind, name).message)
+        if obj is None or (kind is kinds.SECRETS and not self._plane.knows_keys_of(obj)):
+            raise Denied(f"the copy lacks the keys of {kind.singular} {name}")
+        return obj
 
     def _admit(self, state: PodState, pod: Pod) -> PodStatus | None:
         """Run the kubelet's admission for a pod that has bypassed the scheduler."""
@@ -229,6 +257,11 @@ class SimulatedNodes:
 def _restarts(pod: Pod) -> int:
     containers = pod["status"].get("containerStatuses", ())
     return max((container.get("restartCount", 0) for container in containers), default=0)
+
+
+def _lacks_config(pod: Pod) -> bool:
+    """Return whether a pod waits for a ConfigMap or Secret, not for a disk or another setting."""
+    return waits_for_reference(pod) and bool(_MISSING_CONFIG.search(str(pod["status"])))
 
 
 def _is_failing(pod: Pod) -> bool:

@@ -127,6 +127,8 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     reserved: ReservedAddressFields | None = None
     is_foreign: bool = False
     """Whether the objects come from a cluster that is not DeCube."""
+    unread: tuple[str, ...] = ()
+    """The resources that the copy lacks, such as `roles.rbac.authorization.k8s.io`."""
 
 
 class PlanRequest(msgspec.Struct, frozen=True, kw_only=True):

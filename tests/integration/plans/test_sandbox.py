@@ -84,6 +84,19 @@ def node_of_database(objects: list[bytes]) -> str:
     return str(pod["spec"]["nodeName"])
 
 
+def test_a_pod_waits_for_a_missing_key_until_a_change_adds_it() -> None:
+    app = workload("app", 1)
+    source = {"secretKeyRef": {"name": "login", "key": "PASSWORD"}}
+    app["spec"]["template"]["spec"]["containers"][0]["env"] = [{"name": "A", "valueFrom": source}]
+    wrong = manifest("v1", "Secret", "login", stringData={"password": "a"})
+    report = plan(new_cluster(1, []), wrong, app)
+    assert report.verdict == "harm"
+    assert "couldn't find key PASSWORD" in str(report.entries)
+    right = manifest("v1", "Secret", "login", stringData={"PASSWORD": "a"})
+    report = plan(new_cluster(1, [wrong, app]), right)
+    assert (report.verdict, report.existing) == ("safe", [])
+
+
 def test_applying_what_is_there_is_no_change(cluster: list[bytes]) -> None:
     report = plan(cluster, *shop())
     assert (report.verdict, report.entries, report.existing) == ("no-change", [], [])

@@ -19,6 +19,7 @@ from decube.agent.node_state.resize import resize_deferral_reason
 from decube.agent.simulation.nodes import node_ip_for_index
 from decube.agent.simulation.pod_lifecycle import simulate_pod_sync
 from decube.agent.simulation.pod_network import PodIPAllocator
+from decube.agent.simulation.pod_references import find_unresolved_reference, waits_for_reference
 from decube.agent.simulation.pod_resize import (
     does_resize_increase_requests,
     pod_with_allocated_requests,
@@ -40,6 +41,7 @@ if TYPE_CHECKING:
     from decube.kube.metadata import ObjectKey
 
 _RETRY_S: Final = 1.0
+_REFERENCE_RETRY_S: Final = 2.0
 _IDLE_S: Final = 60.0
 _WORKERS: Final = 32
 _log = structlog.get_logger("decube.simulation")
@@ -180,13 +182,32 @@ class SimulatedKubelet:
         addresses = PodAddresses(
             node_ip_for_index(node), self._pod_ips.allocate(node, key), self._families
         )
-        transition = simulate_pod_sync(pod, addresses, self._clock.now(), deferral)
+        current, is_waiting = pod, waits_for_reference(pod)
+        if (
+            is_active(pod)
+            and not has_no_containers(pod)
+            and (is_waiting or not _has_pod_started(pod))
+        ):
+            if await self._wait_if_reference_is_missing(pod, addresses):
+                return
+            current = {**pod, "status": {**pod.get("status", {}), "containerStatuses": []}}
+        transition = simulate_pod_sync(current, addresses, self._clock.now(), deferral)
         if deferral:
             self._requeue_pod(key, _RETRY_S)
         elif transition.requeue_after_s is not None:
             self._requeue_pod(key, transition.requeue_after_s)
         if transition.pod is not None:
             await self._patch_status_or_delete_pod(pod, transition.pod)
+
+    async def _wait_if_reference_is_missing(self, pod: Pod, addresses: PodAddresses) -> bool:
+        """Return whether a pod lacks a ConfigMap, Secret or key. Raises `DecubeError`."""
+        if (unresolved := await find_unresolved_reference(pod, self._api.get)) is None:
+            return False
+        self._requeue_pod(key_of(pod), _REFERENCE_RETRY_S)
+        status = unresolved.status(pod, addresses, self._clock.now())
+        if status != pod.get("status"):
+            await self._patch_status_or_delete_pod(pod, {**pod, "status": status})
+        return True
 
     async def _resize_deferral_reason(self, node: int, pod: Pod) -> str:
         """Return why a pod's resize does not fit on its node, or "". Raises `DecubeError`."""

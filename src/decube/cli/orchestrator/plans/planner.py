@@ -72,7 +72,11 @@ async def _plan_locally(session: Session, body: PlanBody, version: str) -> Repor
         changes=mask.apply_to_changes(body.changes),
         survive=body.survive,
         calls_webhooks=body.calls_webhooks,
-        settings=ClusterSettings(is_foreign=True, service_network=_service_network(snapshot)),
+        settings=ClusterSettings(
+            is_foreign=True,
+            service_network=_service_network(snapshot),
+            unread=tuple(snapshot.unread),
+        ),
         revision=snapshot.resource_version,
     )
     objects = (msgspec.json.encode(mask.apply(obj)) for obj in snapshot.objects)
