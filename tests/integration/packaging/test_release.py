@@ -122,7 +122,7 @@ def test_the_server_runs_in_the_hardened_unit(machine: Machine, backend: str) ->
     machine.run("useradd --system decube; timeout 90 systemctl start decube || ! journalctl")
 
     machine.run("decube get namespaces")
-    machine.run("decube plan --add-machines 1; test $? = 40")
+    assert "A safe change" in machine.run("decube plan --add-machines 1 || test $? = 40")
     assert "/v1/" in machine.run(
         "printf 'GET /openapi.json HTTP/1.0\\r\\nHost: localhost\\r\\n\\r\\n' "
         "| /media/busybox nc -w 30 127.0.0.1 8080"

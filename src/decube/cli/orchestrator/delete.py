@@ -23,7 +23,7 @@ from decube.cli.orchestrator.options import (
     WaitingCluster,
     parse_targets,
 )
-from decube.cli.orchestrator.plans.asking import PlanFirst, confirm_deletion, warn_about_jobs
+from decube.cli.orchestrator.plans.asking import PlanFirst, confirm_deletion
 from decube.cli.orchestrator.wait import (
     ObjectRef,
     WaitCondition,
@@ -80,6 +80,8 @@ def delete(
     objects, jobs = definitions.objects, bind_jobs(definitions, cluster)
     find = partial(_find_objects, objects, resources, selector, cluster.namespace)
     if plan:
+        from decube.cli.orchestrator.plans.changes import warn_about_jobs
+
         warn_about_jobs(definitions)
         policy = cascade.capitalize()
         confirm_deletion(cluster, find, policy, ignore_not_found=ignore_not_found, yes=yes)

@@ -7,8 +7,6 @@ from typing import TYPE_CHECKING, Annotated, Any
 from cyclopts import Parameter
 
 from decube.cli.terminal.confirmation import confirm
-from decube.cli.terminal.errors import report
-from decube.kit.text import count_of
 
 if TYPE_CHECKING:
     from decube.backups.types import Move
@@ -40,12 +38,6 @@ def confirm_plan(
     # Beside the question: standard output has the command's own result.
     print(*terminal_lines(plan, is_wide=False), sep="\n", file=sys.stderr)
     confirm("do this harm" if plan.verdict == "harm" else "make these changes", yes=yes)
-
-
-def warn_about_jobs(definitions: "Definitions") -> None:
-    """Say that a plan lacks the jobs of files: they are no objects of the Kubernetes API."""
-    if definitions.jobs:
-        report(f"warning: the plan leaves out {count_of(len(definitions.jobs), 'job')}")
 
 
 def confirm_apply(

@@ -9,7 +9,8 @@ from decube.applications.objects import FIELD_MANAGER as DEPLOY_MANAGER
 from decube.applications.objects import needs_replacement
 from decube.cli.orchestrator.manifest_scalars import settle_scalars
 from decube.cli.orchestrator.manifests import FIELD_MANAGER, resolve_manifests
-from decube.cli.orchestrator.plans.asking import warn_about_jobs
+from decube.cli.terminal.errors import report
+from decube.kit.text import count_of
 from decube.plans.types import Apply, Change, Delete
 
 if TYPE_CHECKING:
@@ -40,6 +41,12 @@ async def applies_of(
         )
         for manifest in await settle_scalars(session.api, manifests, reads_secrets=False)
     ]
+
+
+def warn_about_jobs(definitions: Definitions) -> None:
+    """Say that a plan lacks the jobs of files: they are no objects of the Kubernetes API."""
+    if definitions.jobs:
+        report(f"warning: the plan leaves out {count_of(len(definitions.jobs), 'job')}")
 
 
 def deletion_of(
