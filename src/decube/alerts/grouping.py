@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.model.joining import THIRD_NEEDED
 from decube.model.problems import (
     DISK_FULL,
     FULL_STORE_STEP,
@@ -112,7 +113,9 @@ def _key_of(sighting: Sighting) -> str:
         return _SNAPSHOTS  # Each attempt has another name.
     if problem.kind == "Certificate":
         return f"Certificate/{sighting.server}/{problem.name}"
-    key = f"{problem.kind}/{problem.namespace}/{problem.title or problem.name}/{problem.reason}"
+    # Both servers ask for a third.
+    name = "" if problem.message == THIRD_NEEDED else problem.title or problem.name
+    key = f"{problem.kind}/{problem.namespace}/{name}/{problem.reason}"
     return f"{key}/{problem.cause}" if problem.kind == "EtcdCluster" else key
 
 

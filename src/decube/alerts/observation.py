@@ -23,7 +23,7 @@ from decube.kit.errors import DecubeError, NotFound
 from decube.model.problems import LEADER_LACKS_PART, Problem
 from decube.serving.problem_evaluation import CHECK_FAILED, TIMEOUT_S, SharedEvaluation
 from decube.serving.problem_source import ProblemSource
-from decube.store.types import NO_LEASE, Put
+from decube.store.types import NO_LEASE, Put, has_revision
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -168,6 +168,8 @@ class Reporter:
             await self._storage.write(
                 Put(SERVERS + name, msgspec.json.encode(report)),
                 Put(ALIVE + name, b"", lease=self._lease),
+                # The rows can be from before this server's retirement.
+                compares=(has_revision(ALIVE + name, rows.revisions.get(ALIVE + name, 0)),),
             )
 
 

@@ -3,7 +3,7 @@
     /decube/alerts/receivers/NAME   a `StoredReceiver`
     /decube/alerts/silences/ID      a `Silence`
     /decube/alerts/servers/NAME     a `ServerReport`; it stays when its server dies
-    /decube/alerts/alive/NAME       empty, with a lease of that server
+    /decube/alerts/alive/NAME       empty, with a lease of that server or of its retirement
     /decube/alerts/ledger           the `Ledger`, compressed
 
 All writes are small, and allowed in a full embedded store.
@@ -20,7 +20,7 @@ import msgspec
 
 from decube.alerts.types import Destination, Ledger, ServerReport, Silence, StoredReceiver
 from decube.kit.crypto.encryption import UnknownSecret
-from decube.store.types import KeyRange, Put, RangeRequest, Txn, has_revision
+from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn, has_revision
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -38,6 +38,7 @@ ALIVE: Final = PREFIX + b"alive/"
 LEDGER_KEY: Final = PREFIX + b"ledger"
 _FIELD: Final = "alert receiver"
 _LEDGER_BYTES_MAX: Final = 32 << 20
+_DISMISSAL_S: Final = 60
 T = TypeVar("T")
 
 
@@ -122,6 +123,19 @@ class AlertStorage:
                 await self.write(
                     Put(key, value), compares=(has_revision(key, rows.revisions[key]),)
                 )
+
+
+async def dismiss_server(store: Store, name: str) -> None:
+    """Delete a retired server's report, which would count as a lost server. Raises `DecubeError`.
+
+    A server that runs reaches the store for some more seconds, and would report again. So another
+    lease holds its name for a while.
+    """
+    report = KeyRange(SERVERS + name.encode())
+    if (await store.range(RangeRequest(range=report))).kvs:
+        lease = await store.lease_grant(_DISMISSAL_S)
+        hold = Put(ALIVE + name.encode(), b"", lease=lease.id)
+        await store.txn(Txn(success=(Delete(report), hold), beyond_quota=True))
 
 
 def encode_ledger(ledger: Ledger) -> bytes:

@@ -11,12 +11,12 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.access.retired_machines import MACHINE_USER_PREFIXES, raise_generation, read_generation
-from decube.alerts.storage import SERVERS
+from decube.alerts.storage import dismiss_server
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import NotFound, Unavailable
 from decube.model.joining import Retirement
 from decube.objects.kind import ROOT
-from decube.store.types import Delete, KeyRange, RangeRequest, Txn
+from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection
@@ -86,8 +86,7 @@ class MachineRemover:
         """Remove a machine from etcd and from the list of servers, if it is a server."""
         if self._node.servers is not None:
             await self._node.servers.remove(name, dry_run=False)
-        # Alerts would take a report without its server for a lost one.
-        await self._store.txn(Txn(success=(Delete(KeyRange(SERVERS + name.encode())),)))
+        await dismiss_server(self._store, name)
 
     async def _tokens_of(self, name: str) -> list[Token]:
         return await list_tokens(self._access, [prefix + name for prefix in MACHINE_USER_PREFIXES])

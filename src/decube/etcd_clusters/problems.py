@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from decube.etcd_clusters.types import REJOIN_REASON, RESTORE_REASON
+from decube.etcd_clusters.types import REJOIN_REASON, REMOVED_REASON, RESTORE_REASON
 from decube.model.problems import FULL_STORE_STEP, Problem
 
 if TYPE_CHECKING:
@@ -37,6 +37,8 @@ def find_cluster_problems(cluster: KnownCluster) -> Iterator[Problem]:
             next_step=FULL_STORE_STEP if any(machine.alarms for machine in machines) else step,
         )
     risk = ", and no other may fail" if status.healthy and not status.tolerates else ""
+    # A retired machine gossips until it is uninstalled.
+    machines = tuple(machine for machine in machines if machine.reason != REMOVED_REASON)
     for machine in machines:
         if not machine.healthy and machine.role != "spare" and machine.reason != status.reason:
             yield warning(
@@ -54,7 +56,13 @@ def find_cluster_problems(cluster: KnownCluster) -> Iterator[Problem]:
             )
     if status.waits_for:
         message = f"the cluster waits: {status.waits_for}"
-        yield warning(reason="Waiting", message=message, next_step=_DETAILS)
+        words = status.waits_for.split()
+        down = (
+            f"Server {machine.name}"
+            for machine in machines
+            if not machine.healthy and machine.name in words
+        )
+        yield warning(reason="Waiting", cause=next(down, ""), message=message, next_step=_DETAILS)
     if status.paused:
         message = f"automatic repairs are paused: {status.paused}"
         yield warning(reason="Paused", message=message, next_step="run `decube cluster resume`")

@@ -8,6 +8,7 @@ import msgspec
 
 Role = Literal["leader", "follower", "learner", "spare", "waiting", "unknown"]
 RESTORE_REASON = "a restore is replacing the data, also what is written now"
+REMOVED_REASON = "this machine was removed from the cluster: `decube join` adds it again"
 REJOIN_REASON = "the data is restored, but the other machines still copy it"
 
 

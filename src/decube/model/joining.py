@@ -17,6 +17,10 @@ RETIREMENTS_ROUTE: Final = "/decube/v1/retirements/"
 SERVERS_MAX: Final = 5
 MEMBERS_MIN: Final = 3
 """Fewer servers do not form an etcd cluster: two members are less available than one."""
+THIRD_NEEDED: Final = (
+    "a third server is needed: run the command of `decube nodes token create --as server` on "
+    "another machine"
+)
 
 
 class Server(msgspec.Struct, frozen=True):

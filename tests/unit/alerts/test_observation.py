@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING, cast
+
 import pytest
 from tests.support.sightings import problem
+from tests.support.store.backends import embedded
 
 from decube.access.permissions import Permission
-from decube.alerts.observation import Observer
-from decube.alerts.storage import Rows
+from decube.alerts.observation import Observer, Reporter
+from decube.alerts.storage import AlertStorage, Rows, dismiss_server
 from decube.alerts.tracking import AlertTracker
 from decube.alerts.types import Ledger, ServerReport, Sighting
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Unavailable
 from decube.model.problems import Problem
 from decube.serving.problem_source import ProblemSource
+
+if TYPE_CHECKING:
+    from decube.keyring.service import Keyring
 
 EXPIRING = Problem(
     kind="Certificate",
@@ -67,6 +73,20 @@ async def test_the_problems_of_a_lost_server_are_unknown_until_it_is_forgotten()
         [*ledger.alerts],
     )
     assert await check(observer, Rows(), ledger) == (set(), [])
+
+
+async def test_a_server_that_is_retired_while_it_runs_leaves_no_report() -> None:
+    """It reported once more before it stopped, and then counted as lost."""
+    async with embedded() as store:
+        storage = AlertStorage(store, cast("Keyring", None))
+        reporter = Reporter("b", storage, 40)
+        await reporter.publish([], await storage.read())
+        before = await storage.read()
+        assert [*before.reports] == ["b"]
+        await dismiss_server(store, "b")
+        for rows in (before, await storage.read()):
+            await reporter.publish([EXPIRING], rows)
+            assert not (await storage.read()).reports
 
 
 async def test_nothing_is_resolved_while_the_leader_cannot_read_the_store() -> None:

@@ -14,7 +14,10 @@ from decube.alerts.routing import BURST, queue_messages
 from decube.alerts.storage import Rows, decode_ledger, encode_ledger
 from decube.alerts.tracking import ALERTS_MAX, AlertTracker, Observation
 from decube.alerts.types import Ledger, Sighting, Silence, SilenceRule, StoredReceiver
+from decube.etcd_clusters.problems import find_cluster_problems
+from decube.etcd_clusters.types import ClusterStatus, KnownCluster, MachineStatus
 from decube.kit.clock import ManualClock
+from decube.model.joining import THIRD_NEEDED
 
 if TYPE_CHECKING:
     from decube.alerts.types import Message
@@ -96,6 +99,26 @@ async def test_a_lost_machine_stands_for_all_that_follows_from_it() -> None:
     stuck = problem("Pod shop/web-0", "Terminating", cause="Node a")
     assert await cluster.check(5, WEB, stuck, *machine) == []
     assert await cluster.check(8, WEB) == ["Resolved: Server a", "Error: Deployment shop/web"]
+
+
+async def test_a_lost_server_stands_for_the_repair_that_waits_for_it() -> None:
+    status = ClusterStatus(
+        machine="b",
+        cluster_id="1",
+        size=3,
+        healthy=True,
+        tolerates=0,
+        machines=(MachineStatus(name="a", role="follower", healthy=False, reason="off"),),
+        waits_for="a does not respond, and counts as dead in 274 s",
+    )
+    of_etcd = map(Sighting, find_cluster_problems(KnownCluster(status=status)))
+    lost = problem("Server a", "ServerLost")
+    assert await Cluster().check(4, lost, *of_etcd) == ["Error: Server a"]
+
+
+async def test_two_servers_ask_for_a_third_once() -> None:
+    both = (problem(f"Server {name}", "Degraded", name, message=THIRD_NEEDED) for name in "ab")
+    assert await Cluster().check(4, *both) == ["Error: Server a"]
 
 
 async def test_a_broken_workload_does_not_hide_the_loss_of_its_node() -> None:

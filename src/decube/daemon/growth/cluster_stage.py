@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final
 
 from decube.daemon.backends.cluster import connect_to_cluster, start_manager
 from decube.daemon.growth.member import peer_url, plan_own_member
-from decube.daemon.growth.registry import THIRD_NEEDED
 from decube.daemon.growth.removal import remove_member_and_server
 from decube.daemon.health.server import HealthSocket
 from decube.etcd_clusters.api.routes import change_route
@@ -18,7 +17,7 @@ from decube.kit.errors import Conflict, DecubeError
 from decube.kit.net.addresses import Address
 from decube.kit.process.service_manager import notify_systemd
 from decube.kit.tasks import cancel_and_wait
-from decube.model.joining import MEMBERS_MIN
+from decube.model.joining import MEMBERS_MIN, THIRD_NEEDED
 
 if TYPE_CHECKING:
     from contextlib import AsyncExitStack

@@ -16,7 +16,6 @@ from decube.config.cluster_paths import SERVER_MANAGER_DIRECTORY
 from decube.config.clusters import gossip_address
 from decube.daemon.growth.conversion import etcd_problem, prepare_conversion
 from decube.daemon.growth.member import cluster_size, peer_address, peer_url, plan_own_member
-from decube.daemon.growth.registry import THIRD_NEEDED
 from decube.daemon.growth.removal import find_server_to_remove, remove_from_list
 from decube.etcd_clusters.api.listeners import ManagerListeners, serve
 from decube.etcd_clusters.api.routes import ManagerRouter, change_route
@@ -27,7 +26,7 @@ from decube.etcd_clusters.types import ChangePlan, ClusterStatus, MachineStatus,
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Conflict, DecubeError
 from decube.kit.http.server import Request, Response, json_response
-from decube.model.joining import MEMBERS_MIN
+from decube.model.joining import MEMBERS_MIN, THIRD_NEEDED
 
 if TYPE_CHECKING:
     from pathlib import Path

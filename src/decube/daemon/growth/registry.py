@@ -37,7 +37,7 @@ from decube.kit.errors import (
     system_reason,
 )
 from decube.kit.net.addresses import Address
-from decube.model.joining import MEMBERS_MIN, SERVERS_MAX, Server, ServerList
+from decube.model.joining import MEMBERS_MIN, SERVERS_MAX, THIRD_NEEDED, Server, ServerList
 from decube.store.types import KeyRange, Put, RangeRequest, Txn, has_revision
 
 if TYPE_CHECKING:
@@ -53,10 +53,6 @@ _LIST_KEY: Final = b"/decube/servers/list"
 _SECRETS_KEY: Final = b"/decube/servers/secrets"
 _NEXT_KEY: Final = b"/decube/servers/next-peer-secret"
 _TRIES_MAX: Final = 16
-THIRD_NEEDED: Final = (
-    "a third server is needed: run the command of `decube nodes token create --as server` on "
-    "another machine"
-)
 
 
 class ServerRegistry:

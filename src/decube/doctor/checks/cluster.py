@@ -10,7 +10,6 @@ from decube.api.replication.problems import find_replication_problems
 from decube.apiserver.diagnosis.cluster import diagnose_node
 from decube.apiserver.diagnosis.findings import ReadForbidden
 from decube.apiserver.diagnosis.view import STARTUP_S, UserScopedLister
-from decube.daemon.growth.registry import THIRD_NEEDED
 from decube.daemon.problems.server import find_quota_problems
 from decube.doctor.checks.problems import check_external_etcd, check_server_of_login
 from decube.doctor.checks.secret import KEYRING_PROBLEM
@@ -26,6 +25,7 @@ from decube.kit.errors import DecubeError, Unavailable
 from decube.kit.text import count_of
 from decube.kit.version import product_version
 from decube.kube.metadata import name_of
+from decube.model.joining import THIRD_NEEDED
 from decube.model.problems import ALARM_STEP
 
 if TYPE_CHECKING:

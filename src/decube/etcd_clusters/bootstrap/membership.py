@@ -19,6 +19,7 @@ from decube.etcd_clusters.etcd_api.messages import NO_MEMBER, Member, MemberList
 from decube.etcd_clusters.etcd_api.shared_keys import SharedKeys, SharedSettings, cluster_lock
 from decube.etcd_clusters.process.binary import Version
 from decube.etcd_clusters.process.options import InitialCluster
+from decube.etcd_clusters.types import REMOVED_REASON
 from decube.kit.errors import Conflict, DecubeError, NotFound
 
 if TYPE_CHECKING:
@@ -27,7 +28,6 @@ if TYPE_CHECKING:
     from decube.etcd_clusters.machine.context import ManagerContext
 
 SPARE: Final = "the cluster is complete: this machine waits as a spare"
-_REMOVED: Final = "this machine was removed from the cluster: `decube join` adds it again"
 _PROMOTION_RETRY_S: Final = 0.5
 _log = structlog.get_logger("decube.cluster")
 
@@ -112,7 +112,7 @@ class Membership:
 
     def _reason_not_to_join(self, shared: SharedSettings) -> str:
         if self._only_joins and not shared.admits(self._peer_url):
-            return _REMOVED
+            return REMOVED_REASON
         return paused_reason(shared)
 
     async def _member_responds(self, member: Member) -> bool:

@@ -16,7 +16,13 @@ from decube.config.sections.snapshot import SnapshotSettings
 from decube.daemon.problems.certificates import CertificateInspection
 from decube.daemon.problems.server import find_quota_problems, find_server_problems
 from decube.etcd_clusters.problems import find_cluster_problems
-from decube.etcd_clusters.types import RESTORE_REASON, ClusterStatus, KnownCluster, MachineStatus
+from decube.etcd_clusters.types import (
+    REMOVED_REASON,
+    RESTORE_REASON,
+    ClusterStatus,
+    KnownCluster,
+    MachineStatus,
+)
 from decube.jobs.problems import find_failed_runs, find_missed_schedules, find_waiting_run
 from decube.jobs.runs.types import Run
 from decube.jobs.schedules.types import Schedule
@@ -170,6 +176,14 @@ def test_replication(fields: Fields, expected: str) -> None:
         (
             {"machines": (MachineStatus(name="b", role="leader", healthy=True, reason="alone"),)},
             "warning ManagerDown",
+        ),
+        (
+            {
+                "machines": (
+                    MachineStatus(name="b", role="waiting", healthy=False, reason=REMOVED_REASON),
+                )
+            },
+            "",
         ),
         ({"waits_for": "a machine"}, "warning Waiting"),
         ({"paused": "by ann"}, "warning Paused"),
