@@ -13,7 +13,7 @@ from decube.doctor.checks.network import is_proxied
 from decube.doctor.findings import Check, Result, run_checks
 from decube.doctor.redaction import Redactor
 from decube.doctor.target import Target
-from decube.installation.layout import Layout
+from decube.installation.layout import UPDATER_UNIT, Layout
 from decube.installation.server_list import prepare_first_server
 from decube.installation.steps import write_file
 from decube.installation.units import HEADER
@@ -111,3 +111,22 @@ def test_a_missing_server_is_not_passed_over_in_silence(tmp_path: Path) -> None:
     """The doctor checked nothing, and said only that it had found no problems."""
     results = check_server(Target(layout=Layout(tmp_path), environment={}))
     assert [result.severity for result in results] == ["skipped"]
+
+
+@pytest.mark.parametrize(("code", "severity"), [(0, "ok"), (1, "error")])
+def test_the_updater_may_restart_after_a_plan(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, code: int, severity: str
+) -> None:
+    """`decube doctor` right after an upgrade of all machines ended with an error."""
+    shown = (
+        "LoadState=loaded UnitFileState=enabled NeedDaemonReload=no ActiveState=activating "
+        f"SubState=auto-restart MainPID=0 NRestarts=1 ExecMainStatus={code} StatusText= "
+        "ExecMainStartTimestampMonotonic=0"
+    )
+    for name, script in (("systemctl", f"printf '%s\\n' {shown}"), ("journalctl", "")):
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    target = Target(layout=Layout(tmp_path), environment={})
+    (result,) = machine._find_service_problems(target, UPDATER_UNIT)
+    assert result.severity == severity

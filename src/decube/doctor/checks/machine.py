@@ -185,10 +185,7 @@ def _find_service_problems(target: Target, unit: str) -> Iterator[Result]:
         yield Result("error", f"{unit} does not exist", "repeat `decube install` or `decube join`")
         return
     if status.is_restarting or status.state == "failed":
-        last_lines = " ".join(_last_error_lines(unit, status))
-        message = f"{unit} exited with code {status.exit_code}: {last_lines}"
-        remedy = f"fix that, and run `systemctl restart {unit}`; {read_log}"
-        yield Result("error", message.removesuffix(": "), remedy)
+        yield _describe_exit(unit, status, read_log)
     elif status.has_exited:
         yield Result("error", f"{unit} is stopped", f"systemctl start {unit}")
     elif not status.is_active:
@@ -206,6 +203,15 @@ def _find_service_problems(target: Target, unit: str) -> Iterator[Result]:
     if status.needs_reload:
         remedy = f"systemctl daemon-reload && systemctl restart {unit}"
         yield Result("warning", f"the file of {unit} has changed since it was loaded", remedy)
+
+
+def _describe_exit(unit: str, status: systemd.UnitStatus, read_log: str) -> Result:
+    if unit == UPDATER_UNIT and status.is_restarting and status.exit_code == 0:
+        return Result("ok", f"{unit} restarts, as it does after each plan")
+    last_lines = " ".join(_last_error_lines(unit, status))
+    message = f"{unit} exited with code {status.exit_code}: {last_lines}"
+    remedy = f"fix that, and run `systemctl restart {unit}`; {read_log}"
+    return Result("error", message.removesuffix(": "), remedy)
 
 
 def _last_error_lines(unit: str, status: systemd.UnitStatus) -> list[str]:
