@@ -62,6 +62,12 @@ class MailServer:
             ) from error
         except smtplib.SMTPException as error:
             raise Unavailable(f"the mail server rejects the mail: {error}") from error
+        except ssl.SSLCertVerificationError as error:
+            raise Unavailable(
+                f"the mail server's certificate is not trusted: {error.verify_message}",
+                hint="use the name in its certificate, and add a private CA to the CAs of each "
+                "server's machine, then restart the server",
+            ) from error
         except OSError as error:
             raise Unavailable(f"cannot reach the mail server: {system_reason(error)}") from error
 

@@ -169,6 +169,7 @@ def test_machines_report_only_for_themselves_and_users_have_no_access(teams: Tea
         ("nodes reboot other --yes", "has no machine other"),
         ("nodes reboot only --resume", "only one of"),
         ("upgrade --status", "need --all"),
+        ("upgrade --all --dry-run", "--dry-run needs the file of a release"),
         ("upgrade file --all --force", "do not go with --all"),
         ("upgrade --all --rollback --batch-size 0", "from 1 to"),
     ],

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import ssl
 from typing import TYPE_CHECKING
 
@@ -65,6 +66,17 @@ async def test_a_local_server_may_require_tls_for_the_login(tmp_path: Path) -> N
     async with mail_server(tls=tls) as (url, mails):
         await MailServer(url=url, username="ann").send(mail)
     assert (mails[0], len(mails)) == (b"\0ann\0", 2)
+
+
+async def test_an_untrusted_certificate_is_named(tmp_path: Path) -> None:
+    mail = mail_message(ended_run(), "a@example.com", "b@example.com", "1.0")
+    pair, tls = TestCa(tmp_path).issue("mail"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(pair.cert_file, pair.key_file)
+    async with await asyncio.start_server(lambda *_: None, "127.0.0.1", 0, ssl=tls) as server:
+        url = f"smtps://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        with pytest.raises(Unavailable, match="certificate is not trusted") as raised:
+            await MailServer(url=url).send(mail)
+    assert "private CA" in str(raised.value.details["hint"])
 
 
 async def test_an_accepted_mail_is_sent_even_if_quit_fails() -> None:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.apiserver.diagnosis.cluster import diagnose_node, diagnose_node_of_pvc, diagnose_pvc
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
+from decube.images.references import REGISTRY
 from decube.kube import kinds, pods
 from decube.kube.conditions import find_condition
 from decube.kube.metadata import controller_of, is_terminating, namespace_of
@@ -150,6 +151,8 @@ def _diagnose_container(
     if "Image" in reason:
         message = f"cannot pull the image {status.get('image')}: {detail}"
         step = "correct the image's name and tag, or add `imagePullSecrets`"
+        if status.get("image", "").startswith(f"{REGISTRY}/") and "not found" in detail:
+            step = f"push the image with `decube images push -n {namespace_of(pod)}`"
         return Finding(subject, "ImagePullFailed", message, step)
     if reason not in (*_STARTING, "CrashLoopBackOff"):
         message = f"cannot start its {_container_display_name(pod, status)}: {detail}"

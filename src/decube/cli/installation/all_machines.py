@@ -77,8 +77,11 @@ def _validate(plan: AllMachines, options: "UpgradeOptions", *, is_new_plan: bool
             "--force, --allow-downgrade, --restore-snapshot and --release-key do not go with --all",
             hint="only root on a machine can override its checks: run the command there",
         )
-    if (plan.sign_key and options.file is None) or (options.dry_run and not is_new_plan):
-        raise Invalid("--sign-key needs a file, and --dry-run a file or --rollback")
+    hint = "like `decube upgrade decube-VERSION-x86_64.tar.gz --all`"
+    if plan.sign_key and options.file is None:
+        raise Invalid("--sign-key needs the file of a release", hint=hint)
+    if options.dry_run and not is_new_plan:
+        raise Invalid("--dry-run needs the file of a release, or --rollback", hint=hint)
 
 
 async def _upload(

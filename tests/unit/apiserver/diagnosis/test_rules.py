@@ -98,6 +98,18 @@ async def test_a_probe_is_blamed_only_for_the_container_that_it_stopped() -> Non
     await check([exited, liveness], CRASH)
 
 
+@pytest.mark.parametrize(
+    ("image", "step"),
+    [("decube.internal/default/web@sha256:0", "decube images push"), ("web", "imagePullSecrets")],
+)
+async def test_a_missing_image_of_the_cluster_must_be_pushed(image: str, step: str) -> None:
+    """A restored namespace lacks its images."""
+    waiting = {"reason": "ImagePullBackOff", "message": "not found"}
+    container = {"name": "main", "image": image, "state": {"waiting": waiting}}
+    stuck = pod("a", containerStatuses=[container], **condition("Ready", "False"))
+    await check([stuck], "cannot pull the image", step)
+
+
 async def test_an_unready_pod_has_a_minute() -> None:
     late = pod("a", **condition("Ready", "False"))
     await check(
