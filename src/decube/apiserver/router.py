@@ -280,10 +280,10 @@ class Router:
             self.access.authorize_unknown_resource_request(user, request)
             return await self._serve_non_resource_url(request)
         if target.subresource in STREAMING_SUBRESOURCES:
-            self.access.authorize_resource_request(user, target, request.query)
+            self._authorize(user, target, request)
             return await self._pod_streams.handle(target, request)
         await self._flow_control.admit(request, user)
-        self.access.authorize_resource_request(user, target, request.query)
+        self._authorize(user, target, request)
         if target.kind.group in USAGE_GROUPS:
             return await self._metrics.handle(target, request)
         if target.kind.group not in REVIEW_GROUPS:
@@ -291,6 +291,14 @@ class Router:
         if target.verb in ("get", "list", "watch"):
             return await self._route_read_request(target, request)
         return await self._read_body_and_write(target, request, user)
+
+    def _authorize(self, user: User, target: ResourceRequest, request: ApiRequest) -> None:
+        try:
+            self.access.authorize_resource_request(user, target, request.query)
+        except StatusError:
+            if request.impersonator is None:  # Otherwise somebody has only tried it out.
+                self.diagnosis.denials.record(user, target)
+            raise
 
     async def _route_job_request(
         self, jobs: JobResourceHandler, user: User, request: ApiRequest

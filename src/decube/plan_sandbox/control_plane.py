@@ -118,7 +118,9 @@ class ControlPlane:
         accounts = ServiceAccountAuthenticator(self._token_key, listers, revocations, clock)
         self.access = ApiServerAccessControl(guard, accounts, NodeAuthorizer(caches))
         self.escalation = RbacEscalationChecker(guard, self.registry, listers)
-        self.diagnoser = ObjectDiagnoser(caches, clock, self._reserved)
+        self.diagnoser = ObjectDiagnoser(
+            caches, clock, self._reserved, knows_keys_of=self.knows_keys_of
+        )
         self.start_task(caches.run(), "watch-caches")
 
     def start_task(self, work: Coroutine[Any, Any, object], name: str) -> None:

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
 
     from decube.kube.api import Node, PersistentVolume
+    from decube.kube.kinds import ResourceKind
     from decube.model.problems import Problem
     from decube.plan_sandbox.control_plane import ControlPlane
     from decube.plan_sandbox.tracking import ClusterTracker
@@ -103,15 +104,7 @@ class OutcomeReader:
             )
         except StatusError:
             return []
-        return [
-            Cause(
-                subject=_subject_of_problem(link),
-                reason=link.reason,
-                message=link.message,
-                next_step=link.next_step,
-            )
-            for link in found.causes or found.pending
-        ]
+        return list(map(_cause_of_problem, found.causes or found.pending))
 
     async def _problems(self, touched: Collection[Subject]) -> list[Entry]:
         problems = await self._plane.diagnoser.list_problems(self._may_read)
@@ -133,6 +126,31 @@ class OutcomeReader:
                 causes=(await self._explain(subject))[1:] if message != problem.message else [],
             )
             entries.append(entry)
+        return entries + await self._mistakes(entries)
+
+    async def _mistakes(self, problems: list[Entry]) -> list[Entry]:
+        """Return what `decube why` would warn of, such as a binding to a missing role."""
+        unread = self._plane.settings.unread
+
+        def may_read(kind: ResourceKind, namespace: str, name: str) -> bool:
+            return kind.group_resource not in unread and self._may_read(kind, namespace, name)
+
+        known = {(entry.subject, entry.reason) for entry in problems}
+        entries = []
+        for first, *causes in await self._plane.diagnoser.list_mistakes(may_read):
+            subject = _subject_of_problem(first)
+            # Budgets without room are among the states.
+            if first.reason != "NoDisruptionAllowed" and (subject, first.reason) not in known:
+                known.add((subject, first.reason))
+                entry = Entry(
+                    subject=subject,
+                    category="problem",
+                    severity="warning",
+                    reason=first.reason,
+                    message=first.message,
+                    causes=list(map(_cause_of_problem, causes)),
+                )
+                entries.append(entry)
         return entries
 
     def _volume_states(self, nodes: list[Node]) -> Iterator[Entry]:
@@ -226,6 +244,13 @@ def _is_caused_by_sandbox(problem: Problem) -> bool:
     """Return whether a problem comes from having no metrics, and no later runs of CronJobs."""
     lacks_metrics = problem.kind == "HorizontalPodAutoscaler" and problem.reason.endswith("Metric")
     return lacks_metrics or (problem.kind, problem.reason) == ("CronJob", "MissedSchedule")
+
+
+def _cause_of_problem(link: Problem) -> Cause:
+    subject = _subject_of_problem(link)
+    return Cause(
+        subject=subject, reason=link.reason, message=link.message, next_step=link.next_step
+    )
 
 
 def _subject_of_problem(problem: Problem) -> Subject:

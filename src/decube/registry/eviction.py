@@ -53,7 +53,7 @@ async def evict(
     now = rfc3339(clock.now())
     status_write = WriteOptions(subresource="status", is_dry_run=bool(options.dry_run))
     is_charged = False
-    if not _can_ignore_pdb(pod):
+    if not can_ignore_pdb(pod):
         budgets = await _read_pdbs_for_pod(store, pod)
         if len(budgets) > 1:
             message = (
@@ -61,7 +61,7 @@ async def evict(
                 "does not support."
             )
             raise StatusError("InternalError", message)
-        if budgets and not _can_evict_unhealthy_pod(pod, budgets[0]):
+        if budgets and not can_evict_unhealthy_pod(pod, budgets[0]):
             change = partial(_decrement_disruptions_allowed, pod=metadata["name"], now=now)
             await registry.update(POD_DISRUPTION_BUDGETS, key_of(budgets[0]), change, status_write)
             is_charged = True
@@ -84,15 +84,16 @@ async def evict(
     await registry.delete(PODS, *key_of(pod), options, WriteOptions(is_admitted=True))
 
 
-def _can_ignore_pdb(pod: Pod) -> bool:
+def can_ignore_pdb(pod: Pod) -> bool:
+    """Return whether a pod can be evicted whatever its budget says, like `canIgnorePDB`."""
     return pod.get("status", {}).get("phase") in _NOT_RUNNING or is_terminating(pod)
 
 
 def _is_pod_healthy(pod: Pod) -> bool:
-    return is_ready(pod) and not _can_ignore_pdb(pod)
+    return is_ready(pod) and not can_ignore_pdb(pod)
 
 
-def _can_evict_unhealthy_pod(pod: Pod, budget: PodDisruptionBudget) -> bool:
+def can_evict_unhealthy_pod(pod: Pod, budget: PodDisruptionBudget) -> bool:
     """Return whether an unready pod may be evicted under `unhealthyPodEvictionPolicy`."""
     if is_ready(pod):
         return False

@@ -48,7 +48,9 @@ def shop() -> list[Object]:
     pod = {"restartPolicy": "Never", "containers": [{"name": "main", "image": "a:1"}]}
     schedule = {"schedule": "* * * * *", "jobTemplate": {"spec": {"template": {"spec": pod}}}}
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
-    scaling = {"scaleTargetRef": target, "maxReplicas": 9}
+    memory = {"name": "memory", "target": {"type": "Utilization", "averageUtilization": 80}}
+    metrics = [{"type": "Resource", "resource": memory}]
+    scaling = {"scaleTargetRef": target, "maxReplicas": 9, "metrics": metrics}
     return [
         local,
         workload("web", 3),

@@ -7,6 +7,7 @@ from functools import cache, partial
 from typing import TYPE_CHECKING, Final
 
 import structlog
+from msgspec.structs import replace
 
 from decube.apiserver.diagnosis.findings import (
     DiagnosedObjectRef,
@@ -14,11 +15,18 @@ from decube.apiserver.diagnosis.findings import (
     Finding,
     ReadForbidden,
 )
+from decube.apiserver.diagnosis.mistakes.checks import (
+    CHECKED_KINDS,
+    CHECKS,
+    find_mistakes,
+    with_likely_cause,
+)
 from decube.apiserver.diagnosis.rules import (
     RULES,
     describe_inactivity,
     diagnose,
     diagnose_upgrade_marks,
+    has_rule,
 )
 from decube.apiserver.diagnosis.services import (
     INGRESSES,
@@ -32,8 +40,9 @@ from decube.model.reserved_addresses import ReservedAddressSet
 from decube.registry.upgrade_marks import MARK_PREFIX
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator
+    from collections.abc import Callable, Collection, Iterable, Iterator
 
+    from decube.apiserver.auth.denied_requests import DeniedRequest
     from decube.apiserver.diagnosis.view import MayRead
     from decube.kit.clock import Clock
     from decube.kube.kinds import ResourceKind
@@ -68,6 +77,7 @@ _KINDS_WITH_ONLY_MARKS: Final[tuple[ResourceKind, ...]] = (
     kinds.REPLICATION_CONTROLLERS,
 )
 """They have no rule, but an upgrade can mark them."""
+_HINTS_MAX: Final = 10
 _MARK_PREFIX: Final = MARK_PREFIX.encode()
 _WORKLOADS: Final[dict[str, ResourceKind]] = {
     kind.kind: kind
@@ -84,7 +94,11 @@ class ObjectDiagnoser:
         watch_caches: WatchCacheManager,
         clock: Clock,
         reserved: Callable[[], ReservedAddressSet] = ReservedAddressSet,
+        *,
+        denied_requests: Callable[[str], Iterable[DeniedRequest]] = lambda _: (),
+        knows_keys_of: Callable[[Object], bool] = lambda _: True,
     ) -> None:
+        self._denied_requests, self._knows_keys_of = denied_requests, knows_keys_of
         self._reserved = reserved
         self._watch_caches = watch_caches
         self._clock = clock
@@ -96,11 +110,11 @@ class ObjectDiagnoser:
     ) -> Diagnosis:
         """Return an object's problems, from symptom to root cause. Raises `StatusError`."""
         kind = self._kind_in_preferred_version(kind)
-        await self._wait_for_cache_sync([kind])
+        await self._wait_for_cache_sync([kind, *CHECKED_KINDS])
         view = await self._new_user_scoped_lister([kind], may_read, namespace)
         try:
             if (obj := view.get(kind, namespace, name)) is not None:
-                return _diagnose_with_pending_problems(view, kind, obj)
+                return _diagnose_thoroughly(view, kind, obj)
             if finding := view.diagnose_unreadable_object(
                 DiagnosedObjectRef(kind, namespace, name)
             ):
@@ -133,6 +147,20 @@ class ObjectDiagnoser:
                         await asyncio.sleep(0)
                         slice_start_s = self._clock.monotonic_s()
             return problems
+
+    async def list_mistakes(self, may_read: MayRead) -> list[list[Problem]]:
+        """Return a chain of causes for each mistake and suspicion of all objects but nodes."""
+        await self._wait_for_cache_sync(CHECKED_KINDS)
+        view = await self._new_user_scoped_lister((), may_read)
+        is_listed = cache(partial(self._is_owner_visible_to_user, view.may_read))
+        chains: list[list[Problem]] = []
+        for kind in (kind for kind in CHECKS if kind is not kinds.NODES):
+            for entry in list(self._watch_caches.for_kind(kind).cache.entries()):
+                is_readable = view.may_read(kind, entry.view.metadata.namespace, "")
+                if is_readable and not _is_covered_by_owner_diagnosis(entry, is_listed):
+                    found = find_mistakes(view, kind, decode_cache_entry(kind, entry))
+                    chains += (Diagnosis.from_finding(finding).causes for finding in found)
+        return chains
 
     def _kind_in_preferred_version(self, kind: ResourceKind) -> ResourceKind:
         """Return a kind in its preferred API version, which the diagnosis rules expect."""
@@ -169,6 +197,7 @@ class ObjectDiagnoser:
             return self._watch_caches.for_kind(kind).cache
 
         view = UserScopedLister(cache_of, cache(may_read), self._clock.now(), self._reserved)
+        view.denied_requests, view.knows_keys_of = self._denied_requests, self._knows_keys_of
         if any(kind is not kinds.NODES for kind in needed):
             await view.indexes.index_warning_events(entries_of(kinds.EVENTS))
         if any(kind in _KINDS_WITH_SELECTORS for kind in needed):
@@ -186,12 +215,33 @@ class ObjectDiagnoser:
                 raise StatusError("ServiceUnavailable", message)
 
 
-def _diagnose_with_pending_problems(
-    view: UserScopedLister, kind: ResourceKind, obj: Object
-) -> Diagnosis:
-    """Diagnose an object. If it has no problem but is still starting, report what it waits for."""
-    if finding := diagnose(view, kind, obj) or next(diagnose_upgrade_marks(kind, obj), None):
-        return Diagnosis.from_finding(finding)
+def _diagnose_thoroughly(view: UserScopedLister, kind: ResourceKind, obj: Object) -> Diagnosis:
+    """Return an object's problem, or else its first mistake. Other findings become hints."""
+    finding, others = diagnose(view, kind, obj), find_mistakes(view, kind, obj)
+    if finding is None and others and not others[0].is_suspicion:
+        finding = others.pop(0)
+    if finding := finding or next(diagnose_upgrade_marks(kind, obj), None):
+        finding = with_likely_cause(view, finding)
+        diagnosis = Diagnosis.from_finding(finding)
+    else:
+        diagnosis = _describe_without_problem(view, kind, obj)
+    hints = {
+        (other.root.subject, other.root.reason, other.root.next_step): other for other in others
+    }
+    for link in finding.cause_chain() if finding else ():
+        hints = {
+            key: other for key, other in hints.items() if key[:2] != (link.subject, link.reason)
+        }
+    return replace(
+        diagnosis,
+        hints=[other.summarize_with_root_cause() for other in hints.values()][:_HINTS_MAX],
+        checked=finding is not None or kind in CHECKS or has_rule(view, kind, obj),
+        not_checked=list(view.not_checked)[:_HINTS_MAX],
+    )
+
+
+def _describe_without_problem(view: UserScopedLister, kind: ResourceKind, obj: Object) -> Diagnosis:
+    """Report why an object does nothing, or what it waits for while it starts."""
     if (note := describe_inactivity(kind, obj)) or not view.has_allowed_startup:
         return Diagnosis(note=note)
     view.allows_startup = False  # Not at first: a starting pod would hide a failing one.

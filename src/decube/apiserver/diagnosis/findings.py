@@ -60,6 +60,8 @@ class Finding:
     """Why the cause is unknown, if the user may not read it."""
     suspect: str = ""
     """The `subject` of a likely cause that the finding's own object names."""
+    is_suspicion: bool = False
+    """Whether the object may be meant to be like that. Then it is a hint, and not a problem."""
 
     def with_cause(self, find_cause: Callable[[], Finding | None]) -> Finding:
         """Return a copy whose `cause` is the result of `find_cause`.
@@ -77,6 +79,12 @@ class Finding:
         while finding is not None:
             yield finding
             finding = finding.cause
+
+    @property
+    def root(self) -> Finding:
+        """The last finding of the chain."""
+        *_, root = self.cause_chain()
+        return root
 
     def to_problem(self) -> Problem:
         """Convert this finding, without its causes, to the API's `Problem`."""
@@ -97,7 +105,7 @@ class Finding:
 
     def summarize_with_root_cause(self) -> Problem:
         """Summarize this finding, its root cause and the suggested fix as one API `Problem`."""
-        *_, root = self.cause_chain()
+        root = self.root
         problem = self.to_problem()
         if root is self:
             return problem
@@ -121,6 +129,12 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
     """Without `causes`: the chain that becomes a problem if it outlasts the startup time."""
     note: str = ""
     """Without `causes`: why the object does nothing, such as "is terminating"."""
+    hints: list[Problem] = []
+    """Suspicions and further mistakes, each with its root cause. They do not count as problems."""
+    checked: bool = True
+    """False if no rule applies to the object, so that having no `causes` means nothing."""
+    not_checked: list[str] = []
+    """What the checks had to leave out, such as "you may not get secrets"."""
 
     @classmethod
     def from_finding(cls, finding: Finding | None) -> Diagnosis:

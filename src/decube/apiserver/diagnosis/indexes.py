@@ -52,9 +52,7 @@ class DiagnosisIndexes:
                     continue
                 if (by_label := self._keys.get(scope)) is None:
                     by_label = self._keys[scope] = defaultdict(set)
-                labels = (
-                    entry.view.labels if kind is PODS else _pod_template_labels(entry.row.value)
-                )
+                labels = entry.view.labels if kind is PODS else pod_template_labels(entry.row.value)
                 for label in labels.items():
                     by_label[label].add(entry.row.key)
 
@@ -88,6 +86,8 @@ class DiagnosisIndexes:
         return sorted(self._warnings.get((namespace, uid), ()), reverse=True)
 
 
-def _pod_template_labels(workload: bytes) -> Mapping[str, str]:
-    template = msgspec.json.decode(workload).get("spec", {}).get("template", {})
+def pod_template_labels(workload: bytes) -> Mapping[str, str]:
+    """Return the labels of the pods of a stored workload or CronJob."""
+    spec = msgspec.json.decode(workload).get("spec", {})
+    template = spec.get("jobTemplate", {}).get("spec", spec).get("template", {})
     return template.get("metadata", {}).get("labels") or {}

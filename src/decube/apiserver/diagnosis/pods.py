@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
@@ -10,7 +11,7 @@ from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.images.references import REGISTRY
 from decube.kube import kinds, pods
 from decube.kube.conditions import find_condition
-from decube.kube.metadata import controller_of, is_terminating, namespace_of
+from decube.kube.metadata import controller_of, is_terminating, labels_of, namespace_of
 from decube.kube.nodes import ready_condition_status
 
 if TYPE_CHECKING:
@@ -22,6 +23,9 @@ if TYPE_CHECKING:
 _STARTING: Final = ("", "ContainerCreating", "PodInitializing", "RestartingAllContainers")
 _CANDIDATES_MAX: Final = 100
 """Bounds the work for an owner of thousands of starting pods."""
+_CRASHES_MIN: Final = 2
+_RECOVERY_S: Final = 10
+"""A container that has crashed repeatedly counts as recovered after it has run this long."""
 _EXIT_CODES_OF_STOPS: Final = (0, 137, 143)
 """A container that the agent stops exits in order, by SIGKILL or by SIGTERM."""
 _SCHEDULING_STEPS: Final = {
@@ -42,6 +46,50 @@ _SCHEDULING_STEPS: Final = {
 
 def diagnose_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
     """Return why a pod fails, or None if it is ready, starting, terminating or has succeeded."""
+    finding = _diagnose_pod(view, pod)
+    if finding is None or finding.root.subject.kind is kinds.NODES or not _is_outdated(view, pod):
+        return finding
+    step = (
+        f"run `decube delete {finding.subject}`: the pod is from an earlier template, and its "
+        "StatefulSet does not replace it while it is not ready"
+    )
+    if finding.root.subject.kind is kinds.PERSISTENT_VOLUME_CLAIMS:
+        return replace(finding, next_step=step)  # The next pod would have the same claim.
+    message = f"is outdated, and {finding.message}"
+    return replace(finding, reason="OutdatedPod", message=message, next_step=step, cause=None)
+
+
+def _is_outdated(view: UserScopedLister, pod: Pod) -> bool:
+    """Return whether a StatefulSet would give a pod another template if it were deleted."""
+    owner, kind = controller_of(pod), kinds.STATEFUL_SETS
+    if not owner or owner["kind"] != kind.kind:
+        return False
+    key = namespace_of(pod), owner["name"]
+    stateful_set = view.get(kind, *key) if view.may_read(kind, *key) else None
+    if stateful_set is None or stateful_set["metadata"]["uid"] != owner["uid"]:
+        return False
+    spec, ordinal = stateful_set["spec"], pod["metadata"]["name"].rpartition("-")[2]
+    partition = spec.get("updateStrategy", {}).get("rollingUpdate", {}).get("partition", 0)
+    if (
+        not ordinal.isdecimal()
+        or int(ordinal) < spec.get("ordinals", {}).get("start", 0) + partition
+    ):
+        return False
+    revision = labels_of(pod).get("controller-revision-hash")
+    return bool(revision) and stateful_set["status"].get("updateRevision", revision) != revision
+
+
+def diagnose_restarted_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
+    """Return a finding for a pod in a crash loop, in the moment in which it runs."""
+    for status in pod.get("status", {}).get("containerStatuses", ()) if pods.is_active(pod) else ():
+        started = status.get("state", {}).get("running", {}).get("startedAt")
+        is_new = started and view.seconds_since(started) < _RECOVERY_S
+        if is_new and status.get("restartCount", 0) >= _CRASHES_MIN:
+            return _diagnose_container_exit(view, pod, status, is_looping=True)
+    return None
+
+
+def _diagnose_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
     if pods.has_no_containers(pod) or is_terminating(pod) or pods.phase_of(pod) == "Succeeded":
         return None
     subject, status = DiagnosedObjectRef.from_object(kinds.PODS, pod), pod.get("status", {})
@@ -219,9 +267,13 @@ def _diagnose_pending_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
     error = view.last_warning_event_message(
         pod, "FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox"
     )
+    containers = pod.get("status", {}).get("containerStatuses", ())
+    said = (status.get("state", {}).get("waiting", {}).get("message") for status in containers)
+    error = error or next(filter(None, said), "")
     finding = Finding(subject, "NotStarted", f"has not started{error and ': '}{error}", step)
     finding = finding.with_cause(lambda: _diagnose_missing_secret_or_config_map(view, pod, error))
-    return finding if finding.cause or not view.is_recently_created(pod) else None
+    is_explicit = finding.cause or " has no key " in error
+    return finding if is_explicit or not view.is_recently_created(pod) else None
 
 
 def _diagnose_unready_pod(view: UserScopedLister, pod: Pod) -> Finding | None:

@@ -65,6 +65,22 @@ def diagnose_upgrade_marks(kind: ResourceKind, obj: Object) -> Iterator[Finding]
             yield Finding(subject, reason, annotations[mark], step, "warning")
 
 
+def has_rule(view: UserScopedLister, kind: ResourceKind, obj: Object) -> bool:
+    """Return whether `diagnose` can tell that an object is healthy."""
+    if kind.custom is None:
+        return kind in RULES
+    known = {name for name, _ in _FAILING_CONDITIONS}
+    if any(
+        isinstance(item.get("type"), str) and item["type"] in known for item in _conditions(obj)
+    ):
+        return True
+    namespace = obj["metadata"].get("namespace", "")
+    readable = (
+        child for child in (*_LASTING_KINDS, kinds.PODS) if view.may_read(child, namespace, "")
+    )
+    return any(next(view.list_owned_objects(child, obj), None) for child in readable)
+
+
 def describe_inactivity(kind: ResourceKind, obj: Object) -> str:
     """Return why an object without a problem does nothing, or ""."""
     if is_terminating(obj):
@@ -146,16 +162,17 @@ def _diagnose_custom_resource(
 
 
 def _failing_conditions(obj: Object) -> Iterator[Object]:
-    """Yield a custom resource's conditions that signal a failure. Tolerates any `status`."""
+    """Yield a custom resource's conditions that signal a failure."""
+    for condition in _conditions(obj):
+        if (condition.get("type"), condition.get("status")) in _FAILING_CONDITIONS:
+            yield condition
+
+
+def _conditions(obj: Object) -> Iterator[Object]:
+    """Yield a custom resource's conditions. Tolerates any `status`."""
     match obj:
         case {"status": {"conditions": list(conditions)}}:
-            for condition in conditions:
-                is_object = isinstance(condition, dict)
-                if (
-                    is_object
-                    and (condition.get("type"), condition.get("status")) in _FAILING_CONDITIONS
-                ):
-                    yield condition
+            yield from (condition for condition in conditions if isinstance(condition, dict))
 
 
 def _diagnose_hpa(view: UserScopedLister, scaler: api.HorizontalPodAutoscaler) -> Finding | None:

@@ -6,30 +6,35 @@ it exists.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from datetime import datetime
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 import msgspec
 
 from decube.apiserver.diagnosis.findings import Finding, ReadForbidden, missing_object_finding
-from decube.apiserver.diagnosis.indexes import DiagnosisIndexes
+from decube.apiserver.diagnosis.indexes import DiagnosisIndexes, pod_template_labels
+from decube.kube import kinds
 from decube.kube.kinds import EVENTS, PERSISTENT_VOLUMES, PODS
 from decube.kube.local_volumes import NODE_LABEL
-from decube.kube.metadata import AnyObjectT, metadata_of, namespace_of, uid_of
+from decube.kube.metadata import AnyObjectT, labels_of, metadata_of, namespace_of, uid_of
 from decube.kube.pods import TERMINAL_PHASES, has_no_containers, is_active
 from decube.model.reserved_addresses import ReservedAddressSet
+from decube.model.selector import read_selector
 from decube.registry.storage.rows import decode_stored_object
 from decube.registry.storage.unreadable import REMEDY
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping
+    from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 
+    from decube.apiserver.auth.denied_requests import DeniedRequest
     from decube.apiserver.diagnosis.findings import DiagnosedObjectRef
     from decube.apiserver.diagnosis.indexes import WarningEvent
     from decube.kube.api import Pod
     from decube.kube.kinds import ResourceKind
-    from decube.kube.metadata import AnyObject
+    from decube.kube.metadata import AnyObject, Object
+    from decube.model.selector import Selector
     from decube.objects.cache import Cache
     from decube.objects.cache_storage import Entry
     from decube.registry.storage.selection import IndexedObjectFields
@@ -39,6 +44,13 @@ if TYPE_CHECKING:
 
 STARTUP_S: Final = 60
 """How long an object may be unready without an error, before that is a problem."""
+_TEMPLATE_KINDS: Final[tuple[ResourceKind, ...]] = (
+    kinds.DEPLOYMENTS,
+    kinds.STATEFUL_SETS,
+    kinds.DAEMON_SETS,
+    kinds.CRON_JOBS,
+)
+_T = TypeVar("_T")
 
 
 class _PartialPodCondition(msgspec.Struct, gc=False):
@@ -81,6 +93,128 @@ class UserScopedLister:
         """Whether a rule has held back a finding for that reason."""
         self.indexes = DiagnosisIndexes(may_read)
         """Filled by the creator of the view, before rules run."""
+        self.not_checked: dict[str, None] = {}
+        """What checks have left out, as an ordered set."""
+        self.denied_requests: Callable[[str], Iterable[DeniedRequest]] = lambda _: ()
+        """Returns the recent denials of a service account by its uid, the latest first."""
+        self.knows_keys_of: Callable[[Object], bool] = lambda _: True
+        """Whether a Secret has its keys and type. A plan may have only its metadata."""
+        self._memos: dict[tuple[Hashable, ...], Any] = {}
+
+    def memoize(self, compute: Callable[..., _T], *arguments: Hashable) -> _T:
+        """Return `compute(self, *arguments)`, which many objects of one request then share."""
+        key = compute, *arguments
+        if key not in self._memos:
+            self._memos[key] = compute(self, *arguments)
+        return cast("_T", self._memos[key])
+
+    def can_check(self, kind: ResourceKind, namespace: str, name: str = "") -> bool:
+        """Return whether the user may read objects. Otherwise note that they were not checked."""
+        try:
+            self._require_read_permission(kind, namespace, name)
+        except ReadForbidden as error:
+            self.not_checked[str(error)] = None
+            return False
+        return True
+
+    def has(self, kind: ResourceKind, namespace: str, name: str) -> bool:
+        """Return whether an object exists and is readable, without decoding it."""
+        self._require_read_permission(kind, namespace, name)
+        return self._cache_of(kind).get(kind.key(namespace, name)) is not None
+
+    def keys_of(self, target: DiagnosedObjectRef, *, with_binary: bool = True) -> list[str] | None:
+        """Return the keys of a ConfigMap or Secret; None if it is missing, or they are unknown."""
+        return self.memoize(UserScopedLister._keys_of, target, with_binary)
+
+    def _keys_of(self, target: DiagnosedObjectRef, with_binary: bool) -> list[str] | None:  # noqa: FBT001
+        obj = self.get(*target) if self.can_check(*target) else None
+        if obj is None or (target.kind is kinds.SECRETS and not self.knows_keys_of(obj)):
+            return None
+        binary = obj.get("binaryData") if with_binary else None
+        return sorted((*(obj.get("data") or ()), *(binary or ())))
+
+    def list_if_allowed(self, kind: ResourceKind[AnyObjectT], namespace: str) -> list[AnyObjectT]:
+        """Return the objects of a namespace, which must not be changed; [] if that is forbidden."""
+        return self.memoize(UserScopedLister._list_if_allowed, kind, namespace)
+
+    def _list_if_allowed(self, kind: ResourceKind, namespace: str) -> list[Any]:
+        entries = self._entries_in(kind, namespace) if self.can_check(kind, namespace) else ()
+        return [decode_cache_entry(kind, entry) for entry in entries]
+
+    def _entries_in(self, kind: ResourceKind, namespace: str) -> list[Entry[IndexedObjectFields]]:
+        cached = self._cache_of(kind)
+        entries = cached.select("namespace", namespace) if namespace else cached.entries()
+        return sorted(entries, key=attrgetter("row.key"))
+
+    def list_selecting(
+        self, kind: ResourceKind[AnyObjectT], field: str, pod: Pod
+    ) -> list[AnyObjectT]:
+        """Return the objects whose selector `spec.FIELD` matches a pod; [] if that is forbidden."""
+        by_label = self.memoize(UserScopedLister._index_selectors, kind, field, namespace_of(pod))
+        labels = labels_of(pod)
+        candidates = (item for label in (None, *labels.items()) for item in by_label.get(label, ()))
+        return [obj for selector, obj in candidates if selector.matches(labels)]
+
+    def _index_selectors(
+        self, kind: ResourceKind, field: str, namespace: str
+    ) -> dict[tuple[str, str] | None, list[tuple[Selector, Any]]]:
+        """Index objects by one label that their selector requires, or by None."""
+        by_label = defaultdict(list)
+        for obj in self.list_if_allowed(kind, namespace):
+            # A budget without a selector selects no pod, but a policy all.
+            value = obj["spec"].get(field, {} if kind is kinds.NETWORK_POLICIES else None)
+            if value is not None:
+                label = next(iter((value.get("matchLabels") or {}).items()), None)
+                by_label[label].append((read_selector(value), obj))
+        return by_label
+
+    def pods_matching(
+        self, namespace: str, selector: Mapping[str, Any], containing: bytes = b""
+    ) -> Iterator[Pod]:
+        """Return the readable pods that match a `LabelSelector`, and whose JSON has a text."""
+        by_label = self.memoize(UserScopedLister._index_pods, namespace)
+        required = (
+            by_label.get(label, []) for label in (selector.get("matchLabels") or {}).items()
+        )
+        matches = read_selector(selector).matches
+        return (
+            decode_cache_entry(PODS, entry)
+            for entry in min(required, key=len, default=by_label.get(None, []))
+            if matches(entry.view.labels) and containing in entry.row.value
+        )
+
+    def _index_pods(
+        self, namespace: str
+    ) -> dict[tuple[str, str] | None, list[Entry[IndexedObjectFields]]]:
+        by_label = defaultdict(list)
+        for entry in self._entries_in(PODS, namespace) if self.can_check(PODS, namespace) else ():
+            for label in (None, *entry.view.labels.items()):
+                by_label[label].append(entry)
+        return by_label
+
+    def first_pod_matching(self, namespace: str, selector: Mapping[str, Any]) -> Pod | None:
+        """Return an active pod that matches a `LabelSelector`, to stand for its replicas."""
+        return next(filter(is_active, self.pods_matching(namespace, selector)), None)
+
+    def may_have_pods(self, namespace: str, selector: Mapping[str, Any]) -> bool:
+        """Return False if the user can tell that no pod or pod template matches a selector."""
+        if next(self.pods_matching(namespace, selector), None) is not None:
+            return True
+        if not all(self.can_check(kind, namespace) for kind in (PODS, *_TEMPLATE_KINDS)):
+            return True
+        templates = self.memoize(UserScopedLister._labels_of_templates, namespace)
+        return any(map(read_selector(selector).matches, templates))
+
+    def _labels_of_templates(self, namespace: str) -> list[Mapping[str, str]]:
+        entries = (entry for kind in _TEMPLATE_KINDS for entry in self._entries_in(kind, namespace))
+        return [pod_template_labels(entry.row.value) for entry in entries]
+
+    def list_pods_on_node(self, node: str) -> Iterator[Pod]:
+        """Return the pods of a node, in the namespaces where the user may list them."""
+        for entry in sorted(self._cache_of(PODS).select("node", node), key=attrgetter("row.key")):
+            if self.may_read(PODS, entry.view.metadata.namespace, ""):
+                yield decode_cache_entry(PODS, entry)
+        self.can_check(PODS, "")
 
     def seconds_since(self, timestamp: str | None) -> float:
         """Return the seconds since an RFC 3339 timestamp, or 0 if the timestamp is unset."""

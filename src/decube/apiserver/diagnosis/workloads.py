@@ -26,6 +26,9 @@ _REJECTION_STEPS: Final = {
     "quota": "lower the requests, or raise the quota; see `decube describe quota -n {namespace}`",
     "failed calling webhook": "repair the webhook's server, or delete its configuration",
     "denied": "change the pod template as the message asks",
+    "usage per": "change the `resources`; see `decube describe limitranges -n {namespace}`",
+    "PriorityClass": "create the class, or use one of `decube get priorityclasses`",
+    "RuntimeClass": "create the class, or use one of `decube get runtimeclasses`",
     "PodSecurity": "change the template's securityContext, or the level of the namespace",
 }
 _MISSING_ACCOUNT: Final = re.compile(r'serviceaccount "([a-z0-9.-]+)" not found')

@@ -10,6 +10,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from decube.apiserver.auth.denied_requests import DeniedRequestLog
 from decube.apiserver.diagnosis.evaluator import ObjectDiagnoser
 from decube.apiserver.http.request_info import ResourceRequest, parse_object_path_after_prefix
 from decube.apiserver.http.responses import Response, json_response
@@ -42,8 +43,12 @@ class ObjectHealthDiagnosisHandler:
     ) -> None:
         self._catalogue = watch_caches.catalogue
         self._access = access
+        self.denials = DeniedRequestLog(access.authorize, clock)
         self._evaluator = ObjectDiagnoser(
-            watch_caches, clock, reserved.current if reserved else ReservedAddressSet
+            watch_caches,
+            clock,
+            reserved.current if reserved else ReservedAddressSet,
+            denied_requests=self.denials.of_account,
         )
 
     async def handle(self, user: User, request: ApiRequest) -> Response:

@@ -19,6 +19,7 @@ app = App(name="why", version_flags=[])
 WHY_PATH: Final = "/decube/v1/why"
 _EXIT_UNHEALTHY: Final = 7
 _EXIT_DENIED: Final = 11
+_NOT_CHECKED: Final = "is not checked: no rule applies to it"
 _KINDS_WITH_LOGS: Final = (
     "CronJob",
     "DaemonSet",
@@ -34,8 +35,8 @@ _KINDS_WITH_LOGS: Final = (
 def why(*resources: Targets, cluster: Cluster = Cluster(), output: Output = "table") -> int:
     """Find the root cause of an object's problem, and the next step.
 
-    Exits with 0 if the object is healthy or still starting, with 7 if it has
-    a problem, and with 11 if you may not read enough to tell.
+    Exits with 0 if the object is healthy, still starting or not checked, with
+    7 if it has a problem, and with 11 if you may not read enough to tell.
 
     For example:
 
@@ -82,8 +83,15 @@ def diagnosis_lines(title: str, diagnosis: "Object") -> "Iterator[str]":
     elif pending:
         yield "This is not a problem yet: objects have a minute or more to become ready"
     elif not causes:
-        yield f"{title} {diagnosis.get('note') or 'has no known problem'}"
+        verdict = "has no known problem" if diagnosis.get("checked", True) else _NOT_CHECKED
+        yield f"{title} {diagnosis.get('note') or verdict}"
     if root_step:
         yield f"Next step: {root_step}"
     if causes and causes[0].get("next_step", root_step) != root_step:
         yield f"Or: {causes[0]['next_step']}"
+    for hint in diagnosis.get("hints", ()):
+        yield f"Also check: {hint['kind']} {hint['name']} {hint['message']}"
+        if step := hint.get("next_step"):
+            yield f"  {step}"
+    if not causes and (omitted := diagnosis.get("not_checked")):
+        yield f"Not checked: {'; '.join(omitted)}"

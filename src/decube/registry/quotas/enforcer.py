@@ -355,7 +355,7 @@ def _check_quota_and_add_usage(
     kind, item, status = write.kind, write.item, quota.get("status", {})
     hard, used = status.get("hard", {}), parse_resources(status.get("used"))
     object_name, quota_name = name_of(item), name_of(quota)
-    if kind is PODS and (missing := _describe_missing_requests_and_limits(item["spec"], names)):
+    if kind is PODS and (missing := describe_missing_requests_and_limits(item["spec"], names)):
         raise forbidden(kind, object_name, f"failed quota: {quota_name}: must specify {missing}")
     if not used.keys() >= set(names):
         message = f"status unknown for quota: {quota_name}, resources: {','.join(names)}"
@@ -374,7 +374,7 @@ def _check_quota_and_add_usage(
     return total
 
 
-def _describe_missing_requests_and_limits(spec: PodSpec, names: list[str]) -> str:
+def describe_missing_requests_and_limits(spec: PodSpec, names: list[str]) -> str:
     """List the containers that lack a CPU or memory request or limit that a quota requires.
 
     Follows the pod evaluator's `Constraints`. Returns "" if there are none.

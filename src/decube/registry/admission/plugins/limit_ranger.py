@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from copy import deepcopy
 from itertools import islice
 from typing import TYPE_CHECKING, Final, Literal, cast
 
@@ -9,6 +10,7 @@ from decube.kit.offload import offload
 from decube.kube.errors import forbidden
 from decube.kube.kinds import LIMIT_RANGES, PERSISTENT_VOLUME_CLAIMS, PODS
 from decube.kube.metadata import AnyObject, namespace_of
+from decube.kube.pods import init_and_regular_containers
 from decube.kube.resource_lists import ResourceList, parse_resources, pod_limits, pod_requests
 from decube.kube.schema.semantic import semantic_equal
 from decube.registry.cpu_cost import estimate_validation_cpu_cost
@@ -74,6 +76,23 @@ async def enforce_limit_ranges_on_pod(pod: Pod, listers: ObjectLister | None) ->
             raise forbidden(
                 PODS, pod["metadata"].get("name", ""), _join_violation_messages(violations)
             )
+
+
+def find_limit_range_violation(
+    template: Pod, limit_ranges: list[LimitRange]
+) -> tuple[Pod, LimitRange | None, str]:
+    """Return a template's pod with default resources, a LimitRange that rejects it, and why."""
+    pod = deepcopy(template)
+    for container in init_and_regular_containers(pod["spec"]):
+        if limits := container.get("resources", {}).get("limits"):
+            container["resources"]["requests"] = limits | container["resources"].get("requests", {})
+    for limit_range in limit_ranges:
+        _set_default_requests_and_limits(pod, limit_range["spec"].get("limits") or ())
+    for limit_range in limit_ranges:
+        for limit in limit_range["spec"].get("limits") or ():
+            if violation := next(_pod_limit_violations(pod, limit), None):
+                return pod, limit_range, violation
+    return pod, None, ""
 
 
 async def _enforce_limit_ranges_on_pvc(

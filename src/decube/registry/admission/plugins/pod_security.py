@@ -112,6 +112,11 @@ def pod_or_template_of(kind: ResourceKind, item: Object) -> Pod:
     return cast("Pod", item)
 
 
+def describe_enforced_violation(namespace_labels: Mapping[str, str], pod: Pod) -> str:
+    """Describe why a namespace's `enforce` mode would reject a pod; "" if it would not."""
+    return _pod_security_level_for_mode(namespace_labels, "enforce").violation_message(pod)
+
+
 def _apply_enforce_warn_audit_modes(
     attributes: AdmissionAttributes, item: Object, labels: Mapping[str, str]
 ) -> None:

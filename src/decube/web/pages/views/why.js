@@ -32,7 +32,7 @@ export function Why({ kind, object: { metadata } }) {
     };
   }, [path, metadata.resourceVersion, now]);
   if (!diagnosis) return null;
-  const { causes, pending, next_step: step, stopped, note } = diagnosis;
+  const { causes, pending, next_step: step, stopped, note, hints = [] } = diagnosis;
   if (note) {
     return html`<section class="note diagnosis pending">${kind.kind} ${metadata.name} ${withCommands(note)}.</section>`;
   }
@@ -47,6 +47,7 @@ export function Why({ kind, object: { metadata } }) {
     ${stopped && html`<p class="soft">The search stopped: ${stopped}.</p>`}
     ${step && html`<p><strong>Next step:</strong> ${withCommands(step)}</p>`}
     ${alternative && alternative !== step && html`<p><strong>Or:</strong> ${withCommands(alternative)}</p>`}
+    ${hints.map((hint, index) => html`<p key=${index} class="soft">Also check: ${hint.kind} ${hint.name} ${hint.message}.</p>`)}
   </section>`;
 }
 

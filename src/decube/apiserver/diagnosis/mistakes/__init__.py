@@ -1,0 +1,1 @@
+"""Finds broken references and harmful policies, also while the objects still work."""

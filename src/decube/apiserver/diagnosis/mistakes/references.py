@@ -1,0 +1,204 @@
+"""Checks the references of StatefulSets, Services, Ingresses, autoscalers and claims."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final
+
+from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
+from decube.apiserver.diagnosis.mistakes.policies import check_ports_of_service
+from decube.apiserver.diagnosis.mistakes.templates import find_missing, find_missing_key, mistake
+from decube.kube import kinds, pods
+from decube.kube.label_selectors import format_label_selector
+from decube.kube.metadata import annotations_of, labels_of, name_of
+from decube.model import https
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from decube.apiserver.diagnosis.view import UserScopedLister
+    from decube.kube import api
+    from decube.kube.kinds import ResourceKind
+
+_SCALABLE: Final[dict[str, ResourceKind]] = {
+    kind.kind: kind for kind in (kinds.DEPLOYMENTS, kinds.STATEFUL_SETS, kinds.REPLICA_SETS)
+}
+_ISSUER_PREFIXES: Final = (https.ISSUER_KEY, "cert-manager.io/", "kubernetes.io/tls-acme")
+_BUILT_IN_SERVICES: Final = (("default", "kubernetes"), ("kube-system", "kube-dns"))
+
+
+def check_stateful_set(
+    view: UserScopedLister, subject: DiagnosedObjectRef, stateful_set: api.StatefulSet
+) -> Iterator[Finding]:
+    """Yield a finding if the Service that gives its pods their DNS names does not do so."""
+    spec = stateful_set["spec"]
+    target = DiagnosedObjectRef(kinds.SERVICES, subject.namespace, spec.get("serviceName", ""))
+    cause, is_suspicion = find_missing(view, *target), False
+    if target.name and view.may_read(*target) and (service := view.get(*target)):
+        selector = service["spec"].get("selector") or {}
+        if not selector.items() <= spec["template"]["metadata"].get("labels", {}).items():
+            message = f"selects other pods: {format_label_selector(selector)}"
+            cause = Finding(target, "WrongSelector", message, "correct its selector")
+        elif service["spec"].get("clusterIP") != "None":
+            step = "create it again with `clusterIP: None`, if the pods need names"
+            cause, is_suspicion = Finding(target, "NotHeadless", "is not headless", step), True
+    if cause:
+        finding = mistake(subject, "has no DNS names for its pods", cause)
+        yield replace(finding, is_suspicion=is_suspicion)
+    for claim in spec.get("volumeClaimTemplates", ()):
+        name = claim["spec"].get("storageClassName") or ""
+        if cause := find_missing(view, kinds.STORAGE_CLASSES, "", name):
+            # Volumes that were made by hand can have a class without an object.
+            yield replace(mistake(subject, "may get no new volumes", cause), is_suspicion=True)
+
+
+def check_service(
+    view: UserScopedLister, subject: DiagnosedObjectRef, service: api.Service
+) -> Iterator[Finding]:
+    """Yield a finding if a Service has neither selector nor endpoints, or is a broken alias."""
+    spec = service["spec"]
+    if spec.get("type") == "ExternalName":
+        match spec.get("externalName", "").split("."):
+            case [name, namespace, "svc", *_]:
+                if cause := find_missing(view, kinds.SERVICES, namespace, name):
+                    yield mistake(subject, "is an alias of nothing", cause)
+            case _:
+                view.not_checked["its external name"] = None
+    elif spec.get("selector"):
+        yield from _check_numbered_target_ports(view, subject, service)
+    elif (
+        (subject.namespace, subject.name) not in _BUILT_IN_SERVICES
+        and view.can_check(kinds.ENDPOINT_SLICES, subject.namespace)
+        and subject.name not in view.memoize(_services_with_slices, subject.namespace)
+    ):
+        step = "add a selector, or create an EndpointSlice for it"
+        yield Finding(subject, "NoSelector", "has no selector and no endpoints", step, "warning")
+
+
+def _services_with_slices(view: UserScopedLister, namespace: str) -> set[str | None]:
+    slices = view.list_if_allowed(kinds.ENDPOINT_SLICES, namespace)
+    return {labels_of(item).get("kubernetes.io/service-name") for item in slices}
+
+
+def _check_numbered_target_ports(
+    view: UserScopedLister, subject: DiagnosedObjectRef, service: api.Service
+) -> Iterator[Finding]:
+    """Yield a suspicion for an undeclared port among several. The rule reports if all are."""
+    ports, selector = service["spec"].get("ports", []), {"matchLabels": service["spec"]["selector"]}
+    if not ports[1:] or (pod := view.first_pod_matching(subject.namespace, selector)) is None:
+        return
+    containers = pods.regular_and_sidecar_containers(pod["spec"])
+    declared = {port["containerPort"] for item in containers for port in item.get("ports", ())}
+    for port in ports if declared else ():
+        if isinstance(target := port.get("targetPort"), int) and target not in declared:
+            message = f"targets the port {target}, which its pods do not declare"
+            step = "correct its `targetPort`, or declare that port in the container"
+            yield Finding(subject, "WrongTargetPort", message, step, "warning", is_suspicion=True)
+
+
+def check_ingress(
+    view: UserScopedLister, subject: DiagnosedObjectRef, ingress: api.Ingress
+) -> Iterator[Finding]:
+    """Yield a finding for a missing class or TLS Secret, and for backends that policies block."""
+    spec, annotations = ingress["spec"], annotations_of(ingress)
+    if cause := find_missing(view, kinds.INGRESS_CLASSES, "", spec.get("ingressClassName") or ""):
+        step = "use one of `decube get ingressclasses`, or run `decube addons enable ingress`"
+        yield mistake(subject, "has no controller", replace(cause, next_step=step))
+    is_issued = any(key.startswith(_ISSUER_PREFIXES) for key in annotations)
+    for tls in () if https.ISSUER_KEY in annotations else spec.get("tls", ()):
+        target = DiagnosedObjectRef(kinds.SECRETS, subject.namespace, tls.get("secretName", ""))
+        if target.name and (cause := find_missing_key(view, target, ("tls.crt", "tls.key"))):
+            yield replace(mistake(subject, "has no certificate", cause), is_suspicion=is_issued)
+    paths = (
+        path for rule in spec.get("rules", ()) for path in rule.get("http", {}).get("paths", ())
+    )
+    backends = (spec.get("defaultBackend", {}), *(path["backend"] for path in paths))
+    for backend in filter(None, (backend.get("service") for backend in backends)):
+        target = DiagnosedObjectRef(kinds.SERVICES, subject.namespace, backend["name"])
+        port = backend["port"].get("name") or backend["port"].get("number")
+        for cause in check_backend(view, target, port):
+            finding = mistake(subject, "has a failing backend", cause)
+            yield replace(finding, is_suspicion=cause.is_suspicion)
+
+
+def check_backend(
+    view: UserScopedLister, target: DiagnosedObjectRef, port: int | str | None
+) -> Iterator[Finding]:
+    """Yield the mistakes of a Service that concern one of its ports."""
+    service: Any = view.get(*target) if view.can_check(*target) else None
+    if service is not None:
+        ports = service["spec"].get("ports", ())
+        service["spec"]["ports"] = [
+            item for item in ports if port in (item["port"], item.get("name"))
+        ]
+        yield from check_service(view, target, service)
+        yield from check_ports_of_service(view, target, service)
+
+
+def check_autoscaler(
+    view: UserScopedLister, subject: DiagnosedObjectRef, scaler: api.HorizontalPodAutoscaler
+) -> Iterator[Finding]:
+    """Yield a finding if its target is missing, has a second autoscaler, or lacks requests."""
+    reference = scaler["spec"]["scaleTargetRef"]
+    kind = _SCALABLE.get(reference["kind"])
+    if kind is None or reference.get("apiVersion", "apps/v1").partition("/")[0] != "apps":
+        view.not_checked[f"its target of the kind {reference['kind']}"] = None
+        return
+    target = DiagnosedObjectRef(kind, subject.namespace, reference["name"])
+    if cause := find_missing(view, *target):
+        yield mistake(subject, "cannot scale", cause)
+    scalers = view.memoize(_autoscalers_by_target, subject.namespace).get(target[::2], ())
+    if other := next((name for name in scalers if name != subject.name), None):
+        message = f"has the same target as the autoscaler {other}"
+        yield Finding(subject, "AmbiguousSelector", message, "delete one of them", "warning")
+    workload = view.get(*target) if view.may_read(*target) else None
+    # Admission gives a pod default requests that its template lacks.
+    pod = workload and view.first_pod_matching(subject.namespace, workload["spec"]["selector"])
+    if pod and (lack := next(_missing_requests(scaler, pod), None)):
+        step = "set `resources.requests`, from which the utilization is computed"
+        yield mistake(subject, "cannot scale", Finding(target, "MissingRequests", lack, step))
+
+
+def _autoscalers_by_target(
+    view: UserScopedLister, namespace: str
+) -> dict[tuple[object, ...], list[str]]:
+    names: dict[tuple[object, ...], list[str]] = {}
+    for scaler in view.list_if_allowed(kinds.HORIZONTAL_POD_AUTOSCALERS, namespace):
+        reference = scaler["spec"]["scaleTargetRef"]
+        key = _SCALABLE.get(reference["kind"]), reference["name"]
+        names.setdefault(key, []).append(name_of(scaler))
+    return names
+
+
+def _missing_requests(scaler: api.HorizontalPodAutoscaler, pod: api.Pod) -> Iterator[str]:
+    containers = pods.regular_and_sidecar_containers(pod["spec"])
+    for metric in scaler["spec"].get("metrics", ()):
+        source: Any = metric.get("resource") or metric.get("containerResource")
+        if not source:
+            continue
+        name, resource = source.get("container"), source["name"]
+        if name and all(container["name"] != name for container in containers):
+            yield f"has no container {name}"
+        is_set_for_pod = not name and resource in pod["spec"].get("resources", {}).get(
+            "requests", {}
+        )
+        if source["target"].get("type") != "Utilization" or is_set_for_pod:
+            continue
+        for container in containers:
+            requests = container.get("resources", {}).get("requests", {})
+            if name in (None, container["name"]) and resource not in requests:
+                yield f"has no request for {resource} in its container {container['name']}"
+
+
+def check_claim(
+    view: UserScopedLister, subject: DiagnosedObjectRef, claim: api.PersistentVolumeClaim
+) -> Iterator[Finding]:
+    """Yield a finding if a pending claim names a missing volume, or a missing claim to clone."""
+    if claim["status"].get("phase") != "Pending":
+        return
+    cause = find_missing(view, kinds.PERSISTENT_VOLUMES, "", claim["spec"].get("volumeName", ""))
+    source = claim["spec"].get("dataSource")
+    if not cause and source and source["kind"] == subject.kind.kind:
+        cause = find_missing(view, subject.kind, subject.namespace, source["name"])
+    if cause:
+        yield mistake(subject, "cannot be bound", cause)
