@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
 POD_PREFIX: Final = kinds.PODS.key_prefix.encode()
 _SLICE_PREFIX: Final = kinds.ENDPOINT_SLICES.key_prefix.encode()
+_QUOTA_PREFIX: Final = kinds.RESOURCE_QUOTAS.key_prefix.encode()
 _EVENT_PREFIX: Final = kinds.EVENTS.key_prefix.encode()
 _EXCEEDED_QUOTA: Final = re.compile(rb"(?:exceeded|failed) quota: ([a-z0-9.-]+)")
 _INTERMEDIATE_KINDS: Final = {"ReplicaSet": kinds.REPLICA_SETS, "Job": kinds.JOBS}
@@ -175,6 +176,8 @@ class ClusterTracker:
                 namespace = kinds.EVENTS.parse_key(key)[0]
                 subject = new_subject(kinds.RESOURCE_QUOTAS, namespace, quota[1].decode())
                 self.exceeded_quotas.add(subject)
+            return
+        if key.startswith(_QUOTA_PREFIX):  # Its usage follows other writes, also those of Events.
             return
         self.last_write_s = self._plane.clock.monotonic_s()
         if key.startswith(POD_PREFIX):

@@ -285,3 +285,10 @@ def test_the_pods_of_another_cluster_get_no_calls_of_webhooks(cluster: list[byte
     report = plan(cluster, *changes, calls_webhooks=True, settings=ClusterSettings(is_foreign=True))
     assert report.verdict == "safe"
     assert "only the cluster reaches" in lines(report.unknowns)[0]
+
+
+def test_a_team_at_its_quota_lets_the_cluster_settle(cluster: list[bytes]) -> None:
+    """Its quota counted the Event of each retry, so every plan of anyone ran for two hours."""
+    hard = {"requests.memory": "1Gi", "decube.io/objects": "10k", "decube.io/object-bytes": "64Mi"}
+    quota = manifest("v1", "ResourceQuota", "team", spec={"hard": hard})
+    assert plan(cluster, quota, workload("big", 900, memory="300Mi")).is_settled
