@@ -35,6 +35,8 @@ WRITERS = {
     "access/planted_grants.py": "revokes bindings that were written while the API was open",
     # Damaged rows, which the registry cannot read.
     "cli/store/repair.py": "`decube store repair`",
+    # Only the copy of a cluster, in memory.
+    "plan_sandbox/volume_moves.py": "the immutable node affinity of a volume that a plan moves",
     # Keys that are no objects.
     "registry/admission/plugins/teams.py": "the version of all teams, which it hands to commit",
     "registry/networks.py": "the networks of the cluster",
