@@ -83,6 +83,7 @@ class OutcomeReader:
                 workload.causes = await self._explain(workload.subject)
         if is_complete:
             outcome.problems = await self._problems({workload.subject for workload in touched})
+            await self._add_mistakes(outcome)
             outcome.capacity = self._capacity(nodes)
         return outcome
 
@@ -126,18 +127,18 @@ class OutcomeReader:
                 causes=(await self._explain(subject))[1:] if message != problem.message else [],
             )
             entries.append(entry)
-        return entries + await self._mistakes(entries)
+        return entries
 
-    async def _mistakes(self, problems: list[Entry]) -> list[Entry]:
-        """Return what `decube why` would warn of, such as a binding to a missing role."""
+    async def _add_mistakes(self, outcome: Outcome) -> None:
+        """Add what `decube why` would warn of. A suspicion is a state: it counts only if new."""
         unread = self._plane.settings.unread
 
         def may_read(kind: ResourceKind, namespace: str, name: str) -> bool:
             return kind.group_resource not in unread and self._may_read(kind, namespace, name)
 
-        known = {(entry.subject, entry.reason) for entry in problems}
-        entries = []
-        for first, *causes in await self._plane.diagnoser.list_mistakes(may_read):
+        known = {(entry.subject, entry.reason) for entry in outcome.problems}
+        for finding in await self._plane.diagnoser.list_mistakes(may_read):
+            first, *causes = (link.to_problem() for link in finding.cause_chain())
             subject = _subject_of_problem(first)
             # Budgets without room are among the states.
             if first.reason != "NoDisruptionAllowed" and (subject, first.reason) not in known:
@@ -150,8 +151,7 @@ class OutcomeReader:
                     message=first.message,
                     causes=list(map(_cause_of_problem, causes)),
                 )
-                entries.append(entry)
-        return entries
+                (outcome.states if finding.is_suspicion else outcome.problems).append(entry)
 
     def _volume_states(self, nodes: list[Node]) -> Iterator[Entry]:
         for old in self._volumes:

@@ -126,7 +126,8 @@ def test_a_kind_without_a_rule_is_not_checked(cli: InnerCli) -> None:
     wait_for(cli, "namespace/default", 0, "Namespace default is not checked")
 
 
-def test_a_plan_warns_of_mistakes(cli: InnerCli, tmp_path: Path) -> None:
+def test_a_plan_warns_of_mistakes(server: Orchestrator, cli: InnerCli, tmp_path: Path) -> None:
+    apply(server, egress_policy("nobody"))
     objects = [
         app("new", imagePullSecrets=[{"name": "registry"}]),
         egress_policy("new", {"port": 5432}),
@@ -142,4 +143,5 @@ def test_a_plan_warns_of_mistakes(cli: InnerCli, tmp_path: Path) -> None:
     }
     # Built-in objects have no mistakes.
     assert {entry["subject"].get("namespace") for entry in report["existing"]} <= {"default"}
-    assert all(entry["subject"]["name"] != "kubernetes" for entry in report["existing"])
+    existing = {entry["subject"]["name"] for entry in report["existing"]}
+    assert not existing & {"kubernetes", "nobody-egress"}, "a suspicion is no standing problem"

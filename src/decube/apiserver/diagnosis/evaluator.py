@@ -148,19 +148,18 @@ class ObjectDiagnoser:
                         slice_start_s = self._clock.monotonic_s()
             return problems
 
-    async def list_mistakes(self, may_read: MayRead) -> list[list[Problem]]:
-        """Return a chain of causes for each mistake and suspicion of all objects but nodes."""
+    async def list_mistakes(self, may_read: MayRead) -> list[Finding]:
+        """Return the mistakes and suspicions of all objects but nodes, without yielding."""
         await self._wait_for_cache_sync(CHECKED_KINDS)
         view = await self._new_user_scoped_lister((), may_read)
         is_listed = cache(partial(self._is_owner_visible_to_user, view.may_read))
-        chains: list[list[Problem]] = []
+        found: list[Finding] = []
         for kind in (kind for kind in CHECKS if kind is not kinds.NODES):
             for entry in list(self._watch_caches.for_kind(kind).cache.entries()):
                 is_readable = view.may_read(kind, entry.view.metadata.namespace, "")
                 if is_readable and not _is_covered_by_owner_diagnosis(entry, is_listed):
-                    found = find_mistakes(view, kind, decode_cache_entry(kind, entry))
-                    chains += (Diagnosis.from_finding(finding).causes for finding in found)
-        return chains
+                    found += find_mistakes(view, kind, decode_cache_entry(kind, entry))
+        return found
 
     def _kind_in_preferred_version(self, kind: ResourceKind) -> ResourceKind:
         """Return a kind in its preferred API version, which the diagnosis rules expect."""

@@ -168,10 +168,8 @@ class UserScopedLister:
                 by_label[label].append((read_selector(value), obj))
         return by_label
 
-    def pods_matching(
-        self, namespace: str, selector: Mapping[str, Any], containing: bytes = b""
-    ) -> Iterator[Pod]:
-        """Return the readable pods that match a `LabelSelector`, and whose JSON has a text."""
+    def pods_matching(self, namespace: str, selector: Mapping[str, Any]) -> Iterator[Pod]:
+        """Return the readable pods that match a `LabelSelector`."""
         by_label = self.memoize(UserScopedLister._index_pods, namespace)
         required = (
             by_label.get(label, []) for label in (selector.get("matchLabels") or {}).items()
@@ -180,7 +178,7 @@ class UserScopedLister:
         return (
             decode_cache_entry(PODS, entry)
             for entry in min(required, key=len, default=by_label.get(None, []))
-            if matches(entry.view.labels) and containing in entry.row.value
+            if matches(entry.view.labels)
         )
 
     def _index_pods(
@@ -265,6 +263,12 @@ class UserScopedLister:
     def unready_pods_of_owner(self, owner: AnyObject) -> Iterator[Pod]:
         """Return an owner's active pods that are not ready."""
         return _active_pods_with_readiness(self._owned_cache_entries(PODS, owner), is_ready=False)
+
+    def restarted_pods_of_owner(self, owner: AnyObject) -> Iterator[Pod]:
+        """Return an owner's pods with a container that has ended before."""
+        entries = self._owned_cache_entries(PODS, owner)
+        restarted = (entry for entry in entries if b'"lastState":{"terminated"' in entry.row.value)
+        return (decode_cache_entry(PODS, entry) for entry in restarted)
 
     def list_active_pods_matching(
         self, namespace: str, selector: Mapping[str, str], *, is_ready: bool

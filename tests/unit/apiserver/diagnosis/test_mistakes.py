@@ -246,6 +246,12 @@ CASES: list[tuple[Callable[..., list[Stored]], object, object, str]] = [
         WEB,
         "no ingress to 5432/TCP",
     ),
+    (
+        lambda port: [*crashing(), *client()[3:], policy("Egress", WEB, DNS, ports(port))],
+        5433,
+        5432,
+        "of the Service db",
+    ),
     (lambda port: client(port=port), 80, 5432, "Service db has no port 5432"),
     (lambda role: [*crashing(), binding(role)], "none", "reader", "Role none does not"),
     (

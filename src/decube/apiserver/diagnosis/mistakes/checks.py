@@ -52,7 +52,10 @@ _POD_CHECKS: Final[tuple[_PodCheck, ...]] = (
 )
 _SUSPECTS: Final[Mapping[str, tuple[_PodCheck, ...]]] = {
     "ImagePullFailed": (templates.check_pull_secrets,),
-    **dict.fromkeys(("CrashLoopBackOff", "ContainerFailed", "ProbeFailed", "NotReady"), _OUTSIDE),
+    **dict.fromkeys(
+        ("CrashLoopBackOff", "ContainerFailed", "ProbeFailed", "NotReady"),
+        (*_OUTSIDE, policies.check_isolation),
+    ),
 }
 """What can cause each failure of a pod."""
 
@@ -74,7 +77,10 @@ def _check_restarts(
     if subject.kind is kinds.PODS:
         yield from filter(None, [diagnose_restarted_pod(view, cast("api.Pod", obj))])
         return
-    restarted = view.pods_matching(subject.namespace, obj["spec"]["selector"], b'"terminated"')
+    owners: Iterable[Any] = [obj]
+    if subject.kind is kinds.DEPLOYMENTS:
+        owners = view.list_owned_objects(kinds.REPLICA_SETS, obj)
+    restarted = (pod for owner in owners for pod in view.restarted_pods_of_owner(owner))
     causes = (diagnose_restarted_pod(view, pod) for pod in islice(restarted, _RESTARTED_PODS_MAX))
     if cause := next(filter(None, causes), None):
         yield templates.mistake(subject, "has a pod that keeps restarting", cause)

@@ -43,6 +43,7 @@ class _Port(NamedTuple):
     number: int
     protocol: str
     pod: api.Pod
+    service: str = ""
 
     def __str__(self) -> str:
         return f"{self.number}/{self.protocol}"
@@ -91,6 +92,22 @@ def check_connections(view: UserScopedLister, template: Template) -> Iterator[Fi
             cause = _find_obstacle(view, template.pod, service, number)
         if cause:
             yield _suspicion(template.subject, f"may not reach the Service {target.name}", cause)
+
+
+def check_isolation(view: UserScopedLister, template: Template) -> Iterator[Finding]:
+    """Yield a suspicion if a pod's egress policies block all other Services of its namespace."""
+    pod = template.pod
+    if not _isolating(view, pod, "Egress"):
+        return
+    services = view.list_if_allowed(kinds.SERVICES, template.namespace)
+    others = [service for service in services if not _is_served_by(service, pod)]
+    causes = [
+        _find_blocking_policy(view, "Egress", pod, port.pod, port)
+        for service in (others if len(others) <= _ADDRESSES_MAX else ())
+        for _, port in _target_ports(view, service)
+    ]
+    if causes and causes[0] and all(causes):
+        yield _suspicion(template.subject, "reaches no Service of its namespace", causes[0])
 
 
 def check_ports_of_service(
@@ -230,7 +247,12 @@ def _target_ports(view: UserScopedLister, service: api.Service) -> Iterator[tupl
         target, protocol = port.get("targetPort", port["port"]), port.get("protocol", "TCP")
         number = pods.find_named_port(pod, target, protocol) if isinstance(target, str) else target
         if number:
-            yield port["port"], _Port(number, protocol, pod)
+            yield port["port"], _Port(number, protocol, pod, name_of(service))
+
+
+def _is_served_by(service: api.Service, pod: api.Pod) -> bool:
+    selector = service["spec"].get("selector") or {}
+    return namespace_of(pod) == namespace_of(service) and selector.items() <= labels_of(pod).items()
 
 
 def _find_obstacle(
@@ -243,9 +265,7 @@ def _find_obstacle(
         message = f"has no port {number}, only {', '.join(map(str, numbers))}"
         subject = DiagnosedObjectRef.from_object(kinds.SERVICES, service)
         return Finding(subject, "NoSuchPort", message, "correct the port in the pod's settings")
-    is_own = namespace_of(client) == namespace_of(service) and (
-        (spec.get("selector") or {}).items() <= labels_of(client).items()
-    )
+    is_own = _is_served_by(service, client)
     namespaces = namespace_of(client), namespace_of(service)
     if is_own or not any(view.list_if_allowed(kinds.NETWORK_POLICIES, name) for name in namespaces):
         return None
@@ -277,9 +297,9 @@ def _find_blocking_policy(
         port.is_among(ports) and (not peers or any(map(matches, peers))) for peers, ports in rules
     ):
         return None
-    way = f"egress to {port} of the Service's pods"
+    way = f"egress to {port} of the Service {port.service}"
     if direction == "Ingress":
-        way = f"ingress to {port} from this client"
+        way = f"ingress to {port} of the Service {port.service} from this client"
     step = "add a rule with the labels of the other pods, and the `targetPort` of the Service"
     return _blame(policies, "ConnectionNotAllowed", f"allows no {way}", step)
 

@@ -104,6 +104,13 @@ def check_ingress(
     if cause := find_missing(view, kinds.INGRESS_CLASSES, "", spec.get("ingressClassName") or ""):
         step = "use one of `decube get ingressclasses`, or run `decube addons enable ingress`"
         yield mistake(subject, "has no controller", replace(cause, next_step=step))
+    elif view.can_check(kinds.INGRESS_CLASSES, "") and not (
+        "kubernetes.io/ingress.class" in annotations
+        or view.list_if_allowed(kinds.INGRESS_CLASSES, "")
+    ):
+        message = "may have no controller: the cluster has no IngressClass"
+        step = "run `decube addons enable ingress`"
+        yield Finding(subject, "NoIngressClass", message, step, "warning", is_suspicion=True)
     is_issued = any(key.startswith(_ISSUER_PREFIXES) for key in annotations)
     for tls in () if https.ISSUER_KEY in annotations else spec.get("tls", ()):
         target = DiagnosedObjectRef(kinds.SECRETS, subject.namespace, tls.get("secretName", ""))
