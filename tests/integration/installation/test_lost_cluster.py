@@ -34,7 +34,7 @@ if [ ! -d $PGDATA ]; then
   initdb --auth trust --no-sync
   echo 'create table orders (id serial primary key, text text)' | postgres --single postgres
 fi
-(while sleep 1; do yes "$ORDER" | psql -q >/dev/null; done) &
+(while sleep 1; do yes "$ORDER" | psql -q >/dev/null || true; done) &
 exec postgres -k /run
 """
 ORDER = "insert into orders (text) values (md5(random()::text)); select pg_sleep(0.01);"
