@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -30,6 +31,23 @@ def new_entries(changed: Outcome, baseline: Outcome) -> list[Entry]:
         for problem in changed.problems
         if (problem.subject, problem.reason) not in known and problem.subject not in explained
     ]
+
+
+def namespaces_with_competition(entries: list[Entry]) -> list[str]:
+    """Return where several workloads need room, and one goes short: timing decides which.
+
+    Only workloads of one namespace count together, because its readers may not see the others.
+    """
+    seeking: Counter[str] = Counter()
+    short = set()
+    for entry in entries:
+        pods, namespace = entry.availability, entry.subject.namespace
+        if entry.category == "workload" and pods is not None:
+            is_short = "pending" in entry.pod_counts or pods.after < (pods.desired or 0)
+            seeking[namespace] += is_short or bool(entry.pod_counts.keys() - {"stop", "lost"})
+            if is_short:
+                short.add(namespace)
+    return sorted(namespace for namespace in short if seeking[namespace] > 1)
 
 
 def existing_problems(changed: Outcome, baseline: Outcome) -> list[Entry]:

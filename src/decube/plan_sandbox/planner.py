@@ -28,6 +28,7 @@ from decube.plan_sandbox.changes import ChangeMaker
 from decube.plan_sandbox.control_plane import ControlPlane
 from decube.plan_sandbox.forks import run_in_fork
 from decube.plan_sandbox.loading import ClusterLoader
+from decube.plan_sandbox.long_waits import find_long_waits
 from decube.plan_sandbox.memory_store import MemoryStore
 from decube.plan_sandbox.nodes import SimulatedNodes
 from decube.plan_sandbox.outcome import Outcome, OutcomeReader
@@ -41,8 +42,11 @@ if TYPE_CHECKING:
     from decube.plans.types import PlanRequest
 
 _WARM_UP_S: Final = 0.5
-_REST_S: Final = 330.0
-"""This long without a write is rest. Pods tolerate a lost node for 300 s."""
+_REST_S: Final = 370.0
+"""This long without a write is rest. A volume leaves a lost node by force after 360 s."""
+_LONG_WAIT_S_MAX: Final = 3600.0
+"""An object's own timer is waited for up to this length. The report names a longer one."""
+_TIMER_MARGIN_S: Final = 10.0
 _VIRTUAL_S_MAX: Final = 2 * 3600.0
 
 
@@ -119,6 +123,9 @@ class _Planner:
             if entries or (entry.subject, entry.reason) not in unknowns.entries
         }
         self._note_assumptions(entries)
+        for namespace in comparison.namespaces_with_competition(entries):
+            message = "compete for nodes or quota, so others than these may get them"
+            unknowns.add(new_subject(kinds.PODS, namespace), "OrderUnknown", message)
         for (group, kind), count in loader.skipped.items():
             message = f"DeCube cannot read {count_of(count, 'object')} of the kind {kind}"
             unknowns.add(Subject(kind=kind, resource=kind, group=group), "UnknownKind", message)
@@ -156,10 +163,23 @@ class _Planner:
         """Return whether the cluster has come to rest in time."""
         end_s = self._time() + _VIRTUAL_S_MAX
         rest_s = max(_REST_S, 2 * self._plane.settings.node_grace_s)
-        while (wait_s := min(self._tracker.last_write_s + rest_s, end_s) - self._time()) > 0:
+        while self._time() < end_s:
+            await self._wait_until_quiet(rest_s, end_s)
+            last_write_s = self._tracker.last_write_s
+            waits = find_long_waits(self._plane, self._tracker)
+            awaited_s = [wait.duration_s for wait in waits if wait.duration_s <= _LONG_WAIT_S_MAX]
+            await self._wait_until_quiet(max(awaited_s, default=0) + _TIMER_MARGIN_S, end_s)
+            if self._tracker.last_write_s == last_write_s:
+                for subject, duration_s, field in waits:
+                    message = f"waits {duration_s:.0f} s ({field}), and the plan ends before that"
+                    self._plane.unknowns.add(subject, "LaterEffects", message)
+                break
+        return self._time() < end_s
+
+    async def _wait_until_quiet(self, quiet_s: float, end_s: float) -> None:
+        while (wait_s := min(self._tracker.last_write_s + quiet_s, end_s) - self._time()) > 0:
             await asyncio.sleep(wait_s)
             self._plane.raise_if_task_failed()
-        return self._time() < end_s
 
     def _lose_each_machine(self) -> list[MachineLoss]:
         baseline = self._run(OutcomeReader(self._plane, self._tracker).read(is_complete=False))

@@ -130,6 +130,7 @@ def test_pending_and_preempted_pods_and_a_short_outage_are_harm(cluster: list[by
     web = next(entry for entry in report.entries if str(entry.subject) == "deployment/web")
     assert (report.verdict, web.pod_counts) == ("harm", {"preempt": 3, "pending": 3})
     assert "memory" in web.causes[-1].message
+    assert "OrderUnknown" in {entry.reason for entry in report.unknowns}
     assert lines(plan(cluster, recreated).entries, "service", "workload") == [
         "service/db loses all endpoints for a while",
         "statefulset/db db-0 is replaced; is down for a while",
@@ -292,3 +293,24 @@ def test_a_team_at_its_quota_lets_the_cluster_settle(cluster: list[bytes]) -> No
     hard = {"requests.memory": "1Gi", "decube.io/objects": "10k", "decube.io/object-bytes": "64Mi"}
     quota = manifest("v1", "ResourceQuota", "team", spec={"hard": hard})
     assert plan(cluster, quota, workload("big", 900, memory="300Mi")).is_settled
+
+
+@pytest.mark.parametrize(
+    ("seconds", "line", "is_unknown"),
+    [(600, "1 pod moves; at least 1 stays available", False), (86_400, "1 pod is lost", True)],
+)
+def test_long_toleration_is_waited_for_or_named(seconds: int, line: str, is_unknown: bool) -> None:  # noqa: FBT001
+    web = workload("web", 2)
+    toleration = {"operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds}
+    web["spec"]["template"]["spec"]["tolerations"] = [toleration]
+    report = plan(new_cluster(2, [web]), LoseMachine(node="new-1"))
+    assert lines(report.entries, "workload")[0].startswith(f"deployment/web {line}")
+    assert ("LaterEffects" in {entry.reason for entry in report.unknowns}) is is_unknown
+
+
+def test_rollout_with_long_pauses_is_followed_to_its_end(cluster: list[bytes]) -> None:
+    slow = workload("web", 3, image="a:2")
+    slow["spec"] |= {"minReadySeconds": 500, "progressDeadlineSeconds": 900}
+    assert lines(plan(cluster, slow).entries, "workload") == [
+        "deployment/web 3 pods are replaced; at least 3 stay available"
+    ]

@@ -139,7 +139,7 @@ def _plan_taint_evictions(
     now_s, scheduled_s = snapshot.now.timestamp(), state.eviction_times_s
     state.eviction_times_s = {}
     for pod in pods:
-        toleration_s = _min_toleration_s(pod, taints)
+        toleration_s = min_toleration_s(pod, taints)
         if toleration_s is None:
             continue  # Time under a taint that is tolerated forever does not count.
         remaining_s = min(toleration_s, scheduled_s.get(uid_of(pod), math.inf) - now_s)
@@ -150,7 +150,7 @@ def _plan_taint_evictions(
             plan.steps.append(_plan_pod_delete_for_taint(pod, snapshot.timestamp))
 
 
-def _min_toleration_s(pod: Pod, taints: list[Taint]) -> float | None:
+def min_toleration_s(pod: Pod, taints: list[Taint]) -> float | None:
     """Return for how many seconds a pod tolerates a node's taints, or None for no limit."""
     limits_s = []
     for taint in taints:
