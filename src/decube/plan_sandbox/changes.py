@@ -51,6 +51,8 @@ if TYPE_CHECKING:
 
 _DRAIN_S_MAX: Final = 600
 _DRAIN_RETRY_S: Final = 5
+_EVICTION_S: Final = 0.02
+"""Evictions take time, so the scheduler gets the replacements one by one and not by priority."""
 _BETWEEN_CHANGES_S: Final = 0.002
 _ESTABLISH_S: Final = 0.5
 _FIRST_KINDS: Final = ("Namespace", "CustomResourceDefinition")
@@ -312,6 +314,8 @@ class ChangeMaker:
                     await handler.handle(target, eviction, options)
             except StatusError as error:
                 errors[key] = error
+            else:
+                await asyncio.sleep(_EVICTION_S)
         return errors
 
     def _record_blocked_evictions(self, node: str, errors: dict[ObjectKey, StatusError]) -> None:

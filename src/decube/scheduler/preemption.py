@@ -150,7 +150,8 @@ def _potential_preemption_victims(
     lower = [key for key, pod in pods.items() if pod.priority < preemptor.priority]
     if preemptor.spec.preemption_policy == "Never":  # It still goes ahead of pending pods.
         lower = [key for key in lower if pods[key].is_nominated]
-    lower.sort(key=lambda key: (-pods[key].priority, pods[key].start_time or _NOT_STARTED))
+    # Start times are whole seconds. With the key, a plan's scheduler picks the same victims.
+    lower.sort(key=lambda key: (-pods[key].priority, pods[key].start_time or _NOT_STARTED, key))
     protected: set[ObjectKey] = set()
     disruptions: Counter[ObjectKey] = Counter()
     for key in lower:
