@@ -54,6 +54,9 @@ _DRAIN_RETRY_S: Final = 5
 _EVICTION_S: Final = 0.02
 """Evictions take time, so the scheduler gets the replacements one by one and not by priority."""
 _BETWEEN_CHANGES_S: Final = 0.002
+_SETTLED_S: Final = 15
+"""Longer than the scheduler's backoff."""
+_SETTLE_S_MAX: Final = 600
 _ESTABLISH_S: Final = 0.5
 _FIRST_KINDS: Final = ("Namespace", "CustomResourceDefinition")
 _BUDGET_PREFIX: Final = "The disruption budget "
@@ -76,16 +79,27 @@ class ChangeMaker:
         self._subject = new_subject(kinds.NODES)
 
     async def make(self, changes: Sequence[Change]) -> None:
-        """Make the changes in their order, but Namespaces and definitions first."""
+        """Make the changes in their order, but Namespaces and definitions first.
+
+        Like an operator, it lets pods settle after adding machines, and before it takes some away.
+        """
         await self._plane.authorizer.wait_until_ready()
+        previous: Change | None = None
         for self._index, change in sorted(
             enumerate(changes), key=lambda item: not _comes_first(item[1])
         ):
+            if previous is not None and _waits_between(previous, change):
+                await self._wait_until_settled()
+            previous = change
             try:
                 await self._make(change)
             except StatusError as error:
                 self._record("rejected", "harm", error.reason, f"is rejected: {error.message}")
             await asyncio.sleep(_BETWEEN_CHANGES_S)
+
+    async def _wait_until_settled(self) -> None:
+        end_s = self._plane.clock.monotonic_s() + _SETTLE_S_MAX
+        await self._tracker.wait_until_quiet(_SETTLED_S, end_s)
 
     async def _make(self, change: Change) -> None:
         match change:
@@ -341,6 +355,13 @@ class ChangeMaker:
 
 def _comes_first(change: Change) -> bool:
     return isinstance(change, Apply) and change.manifest.get("kind") in _FIRST_KINDS
+
+
+def _waits_between(first: Change, second: Change) -> bool:
+    is_another_step = type(first) is not type(second)
+    return is_another_step and (
+        isinstance(first, AddMachines) or isinstance(second, Drain | LoseMachine)
+    )
 
 
 def _only_fields_of(known: object, sent: object) -> object:

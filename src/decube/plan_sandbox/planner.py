@@ -164,22 +164,17 @@ class _Planner:
         end_s = self._time() + _VIRTUAL_S_MAX
         rest_s = max(_REST_S, 2 * self._plane.settings.node_grace_s)
         while self._time() < end_s:
-            await self._wait_until_quiet(rest_s, end_s)
+            await self._tracker.wait_until_quiet(rest_s, end_s)
             last_write_s = self._tracker.last_write_s
             waits = find_long_waits(self._plane, self._tracker)
             awaited_s = [wait.duration_s for wait in waits if wait.duration_s <= _LONG_WAIT_S_MAX]
-            await self._wait_until_quiet(max(awaited_s, default=0) + _TIMER_MARGIN_S, end_s)
+            await self._tracker.wait_until_quiet(max(awaited_s, default=0) + _TIMER_MARGIN_S, end_s)
             if self._tracker.last_write_s == last_write_s:
                 for subject, duration_s, field in waits:
                     message = f"waits {duration_s:.0f} s ({field}), and the plan ends before that"
                     self._plane.unknowns.add(subject, "LaterEffects", message)
                 break
         return self._time() < end_s
-
-    async def _wait_until_quiet(self, quiet_s: float, end_s: float) -> None:
-        while (wait_s := min(self._tracker.last_write_s + quiet_s, end_s) - self._time()) > 0:
-            await asyncio.sleep(wait_s)
-            self._plane.raise_if_task_failed()
 
     def _lose_each_machine(self) -> list[MachineLoss]:
         baseline = self._run(OutcomeReader(self._plane, self._tracker).read(is_complete=False))

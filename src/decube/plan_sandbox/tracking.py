@@ -153,6 +153,13 @@ class ClusterTracker:
         for gauge in (*self.ready_pods.values(), *self.ready_endpoints.values()):
             gauge.before = gauge.least = gauge.value
 
+    async def wait_until_quiet(self, quiet_s: float, end_s: float) -> None:
+        """Wait until nothing has been written for a duration, but not beyond a time."""
+        clock = self._plane.clock
+        while (wait_s := min(self.last_write_s + quiet_s, end_s) - clock.monotonic_s()) > 0:
+            await clock.sleep(wait_s)
+            self._plane.raise_if_task_failed()
+
     def lose_node(self, node: str) -> None:
         """Count the pods of a node as down at once, long before the cluster notices."""
         self.last_write_s = self._plane.lost_nodes[node] = self._plane.clock.monotonic_s()

@@ -130,7 +130,8 @@ def _pod_changes(
     # Pods of StatefulSets return under their own names.
     successors = {pod.name: started.pop(pod.name) for pod in stopped if pod.name in started}
     for old in stopped:
-        new = successors.get(old.name) or (started.popitem()[1] if started else None)
+        can_pair = bool(started) and old.workload.kind != "StatefulSet"
+        new = successors.get(old.name) or (started.popitem()[1] if can_pair else None)
         action: PodAction
         if tracker.disruptions.get(old.uid) == "PreemptionByScheduler":
             action = "preempt"

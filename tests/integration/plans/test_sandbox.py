@@ -314,3 +314,13 @@ def test_rollout_with_long_pauses_is_followed_to_its_end(cluster: list[bytes]) -
     assert lines(plan(cluster, slow).entries, "workload") == [
         "deployment/web 3 pods are replaced; at least 3 stay available"
     ]
+
+
+def test_new_machine_is_used_before_a_drain_and_ordinals_are_not_mixed_up() -> None:
+    crowded = database()
+    crowded["spec"]["replicas"] = 2
+    crowded["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["memory"] = "5Gi"
+    objects = new_cluster(1, [shop()[0], crowded, service("db")])
+    report = plan(objects, AddMachines(), Drain(node="new-1"))
+    (line,) = lines(report.entries, "service", "workload")
+    assert line.startswith("statefulset/db db-0 stops; db-1 starts; db-0 stays Pending; 1 of 2")
