@@ -272,10 +272,8 @@ async def test_a_load_balancer_whose_port_an_older_one_has() -> None:
     message = "the older Service shop/web has port 80/TCP (IPv4): use another port, or an Ingress"
     event = warning(service(80), "SyncLoadBalancerFailed", message)
     await check([service(80), event], "port 80: an older Service has it", "another port")
-    labels = {"labels": {"kubernetes.io/service-name": "web"}}
-    endpoints = stored(kinds.ENDPOINT_SLICES, "web", metadata=labels)
     for other in (service(8080), service(80, "192.0.2.1"), service(80, loadBalancerClass="a")):
-        await check([other, event, endpoints], "")
+        await check([other, event], "")
 
 
 async def test_api_services() -> None:

@@ -24,6 +24,7 @@ _SCALABLE: Final[dict[str, ResourceKind]] = {
     kind.kind: kind for kind in (kinds.DEPLOYMENTS, kinds.STATEFUL_SETS, kinds.REPLICA_SETS)
 }
 _ISSUER_PREFIXES: Final = (https.ISSUER_KEY, "cert-manager.io/", "kubernetes.io/tls-acme")
+_NAME_LABELS: Final = ("app", "app.kubernetes.io/name")
 _BUILT_IN_SERVICES: Final = (("default", "kubernetes"), ("kube-system", "kube-dns"))
 
 
@@ -72,7 +73,11 @@ def check_service(
         and subject.name not in view.memoize(_services_with_slices, subject.namespace)
     ):
         step = "add a selector, or create an EndpointSlice for it"
-        yield Finding(subject, "NoSelector", "has no selector and no endpoints", step, "warning")
+        # Its endpoints may come later, but a pod with its name shows that a selector is missing.
+        selectors = ({"matchLabels": {label: subject.name}} for label in _NAME_LABELS)
+        has_pod = any(view.first_pod_matching(subject.namespace, item) for item in selectors)
+        message = "has no selector and no endpoints"
+        yield Finding(subject, "NoSelector", message, step, "warning", is_suspicion=not has_pod)
 
 
 def _services_with_slices(view: UserScopedLister, namespace: str) -> set[str | None]:
