@@ -88,6 +88,7 @@ class Backup(Operation, frozen=True, kw_only=True, tag=True):
     server: str = ""
     manifest: str = ""
     objects: int = 0
+    images: int = 0
     volumes: tuple[Volume, ...] = ()
     verified_at: datetime | None = None
     damage: str = ""

@@ -21,7 +21,7 @@ from decube.serving.problem_source import ProblemSource
 from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
     from pathlib import Path
 
     from decube.apiserver.identity.files import CredentialFileWriter
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from decube.backups.server.service import BackupService
     from decube.backups.server.sessions import Session
     from decube.daemon.node_state import NodeState
+    from decube.images.server.service import ImageService
     from decube.keyring.service import Keyring
     from decube.kit.cron import CronSchedule
     from decube.model.problems import Problem
@@ -52,9 +53,11 @@ class BackupsPart(Part):
         control_plane: KubernetesControlPlanePart,
         files: CredentialFileWriter,
         keyring: Keyring,
+        images: Callable[[], ImageService],
     ) -> None:
         self._node, self._store, self._data_directory = node, store, data_directory
         self._control_plane, self._files, self._keyring = control_plane, files, keyring
+        self._images = images
         self._clock = SystemClock()
         self._is_used = asyncio.Event()
         control_plane.serve_backups(lambda: self.service, self._find_session)
@@ -77,6 +80,7 @@ class BackupsPart(Part):
             is_leader=lambda: node.leadership.is_leader,
             dial=self._dial,
             parse_cron=_parse_cron,
+            images=self._images,
             kubeconfig=self._files.kubeconfig,
             ca_pem=lambda: self._files.identity.ca_bundle,
             namespace_bytes_max=settings.backup_bytes_max,

@@ -147,7 +147,7 @@ class Orchestrator:
             directory, name = Path(settings.manifests_dir), node.settings.node.id
             node.part_problems.append(self.part.add_manifest_applier_task(directory, name))
         self.images = ImagesPart(node, store, data_directory, self.part)
-        self.backups = BackupsPart(node, store, data_directory, self.part, self.files, keyring)
+        self.backups = self._create_backups(data_directory)
         self.machine_plans = MachinePlansPart(node, store, data_directory, self.part)
         self._connect_retirements(registrar)
         self._create_listener()
@@ -165,6 +165,17 @@ class Orchestrator:
                 reencrypt_jobs=reencrypt_jobs,
                 find_running_action=self.machine_plans.find_running_action,
             )
+        )
+
+    def _create_backups(self, data_directory: Path) -> BackupsPart:
+        return BackupsPart(
+            self._node,
+            self._store,
+            data_directory,
+            self.part,
+            self.files,
+            self._keyring,
+            lambda: self.images.service,
         )
 
     def _connect_retirements(self, registrar: MachineRegistrar) -> None:

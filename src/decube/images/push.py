@@ -7,10 +7,13 @@ configuration again. Every request can be repeated, so a push continues on anoth
 from __future__ import annotations
 
 import asyncio
+import os
 import tempfile
 import zlib
+from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Final, NamedTuple
+from typing import IO, TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import quote
 
 import msgspec
@@ -25,7 +28,8 @@ from decube.kit.errors import NotFound, Unavailable, Unimplemented
 from decube.kit.http.messages import is_success
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import AsyncIterator, Callable
+    from contextlib import AbstractAsyncContextManager
 
     from decube.client.kubernetes.client import KubernetesClient
 
@@ -49,6 +53,15 @@ class PushedImage(NamedTuple):
     layers_sent: int
     bytes_sent: int
     copies: int
+
+
+class ImageSource(NamedTuple):
+    """An image to push. `open_layer` provides the uncompressed layer with a digest."""
+
+    config: dict[str, Any]
+    platform: str
+    layers: int
+    open_layer: Callable[[str], AbstractAsyncContextManager[IO[bytes]]]
 
 
 async def build_image(  # noqa: PLR0913 - the target, the source and two options
@@ -88,7 +101,23 @@ async def push_image(  # noqa: PLR0913 - the target, the source and two options
         if isinstance(source, str):
             await asyncio.to_thread(find_builder(builder).export, source, file)
         with open_archive(file, platform) as archive:
-            return await _Push(api, namespace, archive, progress).run(name)
+            open_layer = partial(_extract_layer, archive)
+            image = ImageSource(archive.config, archive.platform, len(archive.layers), open_layer)
+            return await _Push(api, namespace, image, progress).run(name)
+
+
+async def push_source(
+    api: KubernetesClient, namespace: str, name: str, image: ImageSource
+) -> PushedImage:
+    """Push an image that is in no archive. Raises `DecubeError`."""
+    return await _Push(api, namespace, image, None).run(name)
+
+
+@asynccontextmanager
+async def _extract_layer(archive: ImageArchive, digest: str) -> AsyncIterator[IO[bytes]]:
+    with tempfile.TemporaryFile() as layer:
+        await asyncio.to_thread(archive.extract_layer, digest, layer)
+        yield layer
 
 
 async def server_platform(api: KubernetesClient) -> str:
@@ -115,21 +144,19 @@ class _Push:
         self,
         api: KubernetesClient,
         namespace: str,
-        archive: ImageArchive,
+        image: ImageSource,
         progress: Progress | None,
     ) -> None:
         self._api = api
         self._path = images_path(namespace)
-        self._archive = archive
+        self._image = image
         self._progress = progress or (lambda _digest, _done, _total: None)
         self._layers_sent: set[str] = set()
         self._bytes_sent = 0
 
     async def run(self, name: str) -> PushedImage:
-        archive = self._archive
-        request = Request(
-            "POST", self._path, msgspec.json.encode(PushRequest(name, archive.config))
-        )
+        image = self._image
+        request = Request("POST", self._path, msgspec.json.encode(PushRequest(name, image.config)))
         failure = Unavailable(
             "the requests of the push reach different servers",
             hint="name one server with --address, instead of a load balancer",
@@ -139,13 +166,10 @@ class _Push:
                 body = await self._send(request, _COMMIT_TIMEOUT_S)
                 response = msgspec.json.decode(body, type=PushResponse)
                 if response.reference:
-                    counts = len(archive.layers), len(self._layers_sent), self._bytes_sent
-                    return PushedImage(
-                        response.reference, archive.platform, *counts, response.copies
-                    )
+                    counts = image.layers, len(self._layers_sent), self._bytes_sent
+                    return PushedImage(response.reference, image.platform, *counts, response.copies)
                 for digest in response.missing:
-                    with tempfile.TemporaryFile() as layer:
-                        await asyncio.to_thread(archive.extract_layer, digest, layer)
+                    async with image.open_layer(digest) as layer:
                         await self._upload(digest, layer)
             except NotFound as error:
                 raise explain_missing_route(error) from None
@@ -155,7 +179,7 @@ class _Push:
         raise failure
 
     async def _upload(self, digest: str, layer: IO[bytes]) -> None:
-        size, offset = layer.tell(), 0
+        size, offset = layer.seek(0, os.SEEK_END), 0
         self._layers_sent.add(digest)
         for _ in range(size // CHUNK_BYTES + _ROUNDS_MAX):
             layer.seek(offset)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Mapping
 
 REGISTRY: Final = "decube.internal"
 IMAGES_PATH: Final = "/decube/v1/images/"
@@ -53,6 +53,19 @@ def find_references(content: bytes) -> set[tuple[str, str]]:
     return {
         (namespace.decode(), digest.decode()) for namespace, digest in _REFERENCE.findall(content)
     }
+
+
+def move_references(content: bytes, source: str, target: str, digests: Mapping[str, str]) -> bytes:
+    """Return a text in which some images of `source` are those of `target`, with new `digests`."""
+
+    def move(found: re.Match[bytes]) -> bytes:
+        namespace, digest = found[1].decode(), found[2].decode()
+        if namespace != source or digest not in digests:
+            return found[0]
+        name = content[found.end(1) + 1 : found.start(2) - 1].decode()
+        return format_reference(target, name, digests[digest]).encode()
+
+    return _REFERENCE.sub(move, content)
 
 
 def owning_namespaces(names: Iterable[str]) -> set[str]:

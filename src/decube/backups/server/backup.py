@@ -1,4 +1,4 @@
-"""Takes a backup: the volumes on their nodes, the objects here, and last the manifest.
+"""Takes a backup: the volumes on their nodes, the objects and images here, and last the manifest.
 
 An attempt that ends early leaves only snapshots that no manifest names. The next one reuses their
 data, and they are deleted with the backup, whose id is their tag.
@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from decube.backups.protocol import BackupTask
 from decube.backups.server.backup_plan import BackupPlan, plan_backup
+from decube.backups.server.images import save_images
 from decube.backups.server.manifest import Manifest, find_finished, write_manifest
 from decube.backups.server.nodes import ProgressByClaim, run_on_nodes
 from decube.kit.errors import NotFound
@@ -45,6 +46,8 @@ async def take_backup(context: BackupContext, backup: Backup, progress: Progress
             _save_volumes(context, backup, plan, progress),
             _read_objects(api, namespace, items, plan),
         )
+    images, image_errors = await save_images(context, backup, items)
+    plan.errors += image_errors
     results = tuple(plan.volumes.values())
     failed = [volume for volume in results if volume.state in ("Failed", "Skipped")]
     errors = (*plan.errors, *(f"volume {volume.name}: {volume.message}" for volume in failed))
@@ -55,11 +58,13 @@ async def take_backup(context: BackupContext, backup: Backup, progress: Progress
         errors=errors,
         volumes=results,
         objects=len(items),
+        images=len(images.images),
         done_bytes=size_bytes,
         total_bytes=size_bytes,
         finished_at=context.clock.now(),
     )
-    return replace(backup, manifest=await write_manifest(context, Manifest(backup, items)))
+    manifest = Manifest(backup, items, images)
+    return replace(backup, manifest=await write_manifest(context, manifest))
 
 
 async def _save_volumes(

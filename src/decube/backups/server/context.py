@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from decube.archives.location.distributed import PeerDirectory
     from decube.archives.location.protocol import Location
     from decube.backups.server.records import BackupRecords
+    from decube.images.server.service import ImageService
     from decube.kit.clock import Clock
     from decube.kit.cron import CronSchedule
 
@@ -71,6 +72,7 @@ class BackupContext:
     is_leader: Callable[[], bool]
     dial: Callable[[str], Awaitable[AgentLink | None]]
     parse_cron: Callable[[str, str], CronSchedule]
+    images: Callable[[], ImageService]
     kubeconfig: Path
     ca_pem: Callable[[], str]
     namespace_bytes_max: int

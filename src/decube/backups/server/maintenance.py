@@ -55,7 +55,10 @@ async def _check(context: BackupContext, backup: Backup, percent: int) -> None:
     for volume in saved:
         if volume.snapshot not in stored:
             raise Corrupt(f"the location lacks the snapshot of the volume {volume.name}")
-    if saved:
+    images = manifest.images.snapshot if manifest.images else ""
+    if images and images not in stored:
+        raise Corrupt("the location lacks the snapshot of the images")
+    if saved or images:
         options = (f"--read-data-subset={percent}%",) if percent else ()
         await context.restic(volumes, "read", "check", *options)
 

@@ -17,11 +17,30 @@ if TYPE_CHECKING:
     from decube.backups.server.repository import Repository
 
 
+class SavedImage(msgspec.Struct, frozen=True):
+    """An image of the cluster: its OCI configuration, and the size of each layer by digest."""
+
+    name: str
+    digest: str
+    config: dict[str, Any]
+    layers: dict[str, int]
+
+
+class SavedImages(msgspec.Struct, frozen=True):
+    """Images whose layers are in `folder` of a `snapshot` in the repository `volumes`."""
+
+    snapshot: str = ""
+    folder: str = ""
+    images: tuple[SavedImage, ...] = ()
+
+
 class Manifest(msgspec.Struct, frozen=True):
     """`items` are in an order in which they can be created."""
 
     backup: Backup
     items: list[dict[str, Any]]
+    images: SavedImages | None = None
+    """None in a backup from before images were saved."""
 
 
 async def write_manifest(context: BackupContext, manifest: Manifest) -> str:

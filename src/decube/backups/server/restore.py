@@ -1,4 +1,4 @@
-"""Runs a restore: the namespace, then its volumes, and only then the other objects.
+"""Runs a restore: the namespace, then its volumes and images, and only then the other objects.
 
 Each step looks at what exists, so the next leader can repeat an attempt.
 """
@@ -11,7 +11,8 @@ from urllib.parse import quote
 
 from msgspec.structs import replace
 
-from decube.backups.server.manifest import read_manifest
+from decube.backups.server.images import ImageRestorer
+from decube.backups.server.manifest import SavedImages, read_manifest
 from decube.backups.server.restore_objects import ObjectWriter, in_namespace, is_allowed
 from decube.backups.server.restore_volumes import VolumeRestorer
 from decube.backups.types import Backup, Restore, Volume
@@ -23,6 +24,7 @@ from decube.transfer.items import CLAIM
 
 if TYPE_CHECKING:
     from decube.backups.server.context import BackupContext
+    from decube.backups.server.manifest import Manifest
     from decube.backups.server.nodes import ProgressByClaim
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.resource import Object
@@ -46,26 +48,30 @@ async def run_restore(
     with context.api() as admin, context.api(_impersonation(restore)) as user:
         await _require_access_to_volumes(user, restore)
         repository = context.repository(source, "objects", backup.server)
-        items = (await read_manifest(context, repository, backup.manifest)).items
-        items, notes = await _select_objects(admin, restore, items)
+        manifest = await read_manifest(context, repository, backup.manifest)
+        items, notes = await _select_objects(admin, restore, manifest)
         claims = {obj["metadata"]["name"]: obj for obj in items if obj["kind"] == CLAIM}
         volumes = VolumeRestorer(context, restore, admin, user)
         saved = _saved_volumes(backup, restore, claims)
         await volumes.plan(saved)
         writer = ObjectWriter(admin, user, source, overwrite=request.overwrite)
         await _write_cluster_scoped(writer, restore.target, items)
-        await _resume_schedule(context, admin, backup, restore.target)
+        target_uid = uid_of(await admin.get(NAMESPACES, "", restore.target))
+        await _resume_schedule(context, backup, restore.target, target_uid)
         await volumes.run(backup, claims, progress)
         results = tuple(volumes.results.values())
         await context.records.update(restore, volumes=results)
+        saved_images = None if request.volume else manifest.images
+        images = ImageRestorer(context, backup, saved_images or SavedImages(), restore.target)
+        image_errors = await images.run(user, target_uid)
         names = {volume.name for volume in saved}
         for obj in () if request.volume else items:
             is_restored = obj["kind"] == CLAIM and obj["metadata"]["name"] in names
             if "namespace" in obj["metadata"] and not is_restored:
-                await writer.write(obj)
+                await writer.write(images.with_new_references(obj))
     errors = [f"volume {kept.name}: {kept.message}" for kept in results if kept.state == "Kept"]
     errors += [] if request.volume else [f"the backup lacks: {gap}" for gap in backup.errors]
-    errors += writer.errors
+    errors += image_errors + writer.errors
     return replace(
         restore,
         phase="Partial" if errors else "Succeeded",
@@ -90,14 +96,12 @@ async def _write_cluster_scoped(writer: ObjectWriter, target: str, items: list[O
 
 
 async def _resume_schedule(
-    context: BackupContext, admin: KubernetesClient, backup: Backup, target: str
+    context: BackupContext, backup: Backup, target: str, uid: str
 ) -> None:
     """Give a deleted namespace that comes back its own schedule again."""
     schedule = (await context.records.schedules()).get(target)
-    if schedule is not None and schedule.namespace_uid == backup.namespace_uid:
-        uid = uid_of(await admin.get(NAMESPACES, "", target))
-        if uid != schedule.namespace_uid:
-            await context.records.put_schedule(replace(schedule, namespace_uid=uid), schedule)
+    if schedule is not None and schedule.namespace_uid == backup.namespace_uid != uid:
+        await context.records.put_schedule(replace(schedule, namespace_uid=uid), schedule)
 
 
 def _impersonation(restore: Restore) -> list[tuple[str, str]]:
@@ -128,10 +132,11 @@ def _saved_volumes(backup: Backup, restore: Restore, claims: dict[str, Object]) 
 
 
 async def _select_objects(
-    admin: KubernetesClient, restore: Restore, items: list[Object]
+    admin: KubernetesClient, restore: Restore, manifest: Manifest
 ) -> tuple[list[Object], list[str]]:
     """Return the objects for the target namespace, and what the user must know about them."""
     source, target, notes = restore.namespace, restore.target, []
+    items = manifest.items
     if restore.request.volume:
         items = [obj for obj in items if obj["kind"] in ("Namespace", CLAIM)]
     left_out: tuple[str, ...] = ()
@@ -144,7 +149,7 @@ async def _select_objects(
         if obj["kind"] in left_out:
             subject = f"{obj['kind'].lower()} {obj['metadata']['name']}"
             notes.append(f"{subject} is left out: it belongs to the original namespace")
-    if f"{REGISTRY}/" in str(items):
-        notes.append(f"backups have no images: if those of {REGISTRY} are missing, push them again")
+    if manifest.images is None and f"{REGISTRY}/" in str(items):
+        notes.append(f"this backup has no images: push those of {REGISTRY} that are missing")
     selected = [obj for obj in items if obj["kind"] not in left_out]
     return [in_namespace(obj, source, target) for obj in selected], notes

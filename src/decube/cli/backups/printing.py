@@ -104,6 +104,7 @@ def _fields(operation: AnyOperation) -> list[tuple[str, str]]:
             ("Schedule", operation.schedule),
             ("Location", operation.location + server),
             ("Objects", str(operation.objects or "")),
+            ("Images", str(operation.images or "")),
             ("Verified", _time(operation.verified_at)),
             ("Damage", operation.damage),
         ]
