@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from datetime import datetime
-from typing import Annotated, Final, Literal
+from typing import TYPE_CHECKING, Annotated, Final, Literal
 
 import msgspec
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
 
 BACKUPS_PATH: Final = "/decube/v1/backups/"
 REPOSITORY_PATH: Final = "/decube/v1/backup-repository/"
@@ -37,7 +40,10 @@ class Owner(Record, frozen=True):
 
 
 class Volume(Record, frozen=True, kw_only=True):
-    """What became of a volume. `name` is its claim, and `snapshot` restic's id of its files."""
+    """What became of a volume. `name` is its claim, and `snapshot` restic's id of its files.
+
+    `restored_into` is the uid of a later namespace of this name whose claim has got these files.
+    """
 
     name: str
     state: VolumeState
@@ -49,6 +55,7 @@ class Volume(Record, frozen=True, kw_only=True):
     size_bytes: int = 0
     added_bytes: int = 0
     owner: Owner | None = None
+    restored_into: str = ""
 
 
 class Operation(Record, frozen=True, kw_only=True, tag_field="kind"):
@@ -97,6 +104,14 @@ class Backup(Operation, frozen=True, kw_only=True, tag=True):
     def is_restorable(self) -> bool:
         """Whether all or some of the namespace can be restored."""
         return self.phase in ("Succeeded", "Partial")
+
+    def belongs_to(self, namespace_uid: str, claims: Collection[str]) -> bool:
+        """Return whether its files of some claims are a namespace's own, or were restored there."""
+        saved = (v for v in self.volumes if v.name in claims and v.state == "Saved")
+        owners = {volume.restored_into for volume in saved}
+        return bool(namespace_uid) and (
+            namespace_uid == self.namespace_uid or owners == {namespace_uid}
+        )
 
 
 class RestoreRequest(Request, frozen=True, kw_only=True):

@@ -277,3 +277,35 @@ def test_a_lost_node_s_volumes_come_back(db: Writer) -> None:
     db.cluster.kubectl("create", "namespace", db.namespace)
     assert (old / "later").exists()
     assert (old / "log").read_text() == log
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_a_restored_namespace_recovers_from_the_backup_that_it_came_from(db: Writer) -> None:
+    """The recovery refused that backup. The new owner of the name must get no more than that."""
+    restored, other = (db.backups.run("create")["id"] for _ in range(2))
+    db.kubectl("delete", "namespace", db.namespace)
+    db.backups.run("restore", restored)
+    db.kubectl("rollout", "status", "statefulset/db")
+    started_at = db.backups.run("show", restored)["created_at"][:19]
+    assert {v["last_backup"][:19] for v in listed(db) if v["status"] == "Bound"} == {started_at}
+
+    db.kubectl("create", "rolebinding", "owner", "--clusterrole=admin", "--user=owner")
+    path = f"{BACKUPS_PATH}{db.namespace}"
+
+    def plan_as_owner(backup: str = "") -> str:
+        request = {"volume": "data-db-0", "from_backup": True, "backup": backup, "is_dry_run": True}
+        command = ("create", "--as=owner", "--raw", f"{path}/move", "-f", "-")
+        return str(json.loads(db.kubectl(*command, given=json.dumps(request)))["backup"])
+
+    lost = db.agents()[0]
+    cut_power(lost)
+    try:
+        db.kubectl("delete", "node", lost.directory.name)
+        assert plan_as_owner() == restored
+        with pytest.raises(AssertionError, match="lacks the files"):
+            plan_as_owner(other)
+        assert restored not in db.kubectl("get", "--as=owner", "--raw", path)
+        assert f"backup {restored}" in db.succeed("volumes", "recover", "data-db-0", "--yes")
+    finally:
+        restore_power(lost)

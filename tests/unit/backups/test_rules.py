@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from decube.backups.protocol import relative_path
 from decube.backups.retention import expired_backups
@@ -190,6 +191,23 @@ def test_a_recovery_takes_an_earlier_namespace_s_backup_only_by_its_id() -> None
     assert select(backup(1, "Failed"), earlier, id_="2") == earlier
     with pytest.raises(NotFound, match="--backup 2"):
         select(backup(1, "Failed"), earlier)
+
+
+def test_a_recovery_takes_the_backup_whose_files_the_namespace_has_got() -> None:
+    """It refused the backup from which a deleted namespace was restored."""
+
+    def earlier(hours_ago: int, **restored_into: str) -> Backup:
+        volumes = (Volume(name=n, state="Saved", restored_into=u) for n, u in restored_into.items())
+        return replace(backup(hours_ago, namespace_uid="earlier"), volumes=tuple(volumes))
+
+    def select(*backups: Backup) -> Backup:
+        listed = OperationList(operations=[*backups])
+        return select_backup(listed, MoveRequest(volume="data"), ["data", "wal"], "ns")
+
+    assert select(earlier(1, data="", wal=""), earlier(2, data="ns", wal="ns")).id == "2"
+    for other in ("", "a previous owner"):
+        with pytest.raises(NotFound, match="--backup 2"):
+            select(earlier(2, data="ns", wal=other))
 
 
 def test_a_volume_needs_a_recent_backup() -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from msgspec.structs import replace
+
 from decube.backups.server.catalogue import INCOMPLETE
 from decube.backups.server.move_plan import ClusterState, plan_move
 from decube.backups.types import Backup, Move, MovedVolume
@@ -34,7 +36,14 @@ async def request_move(service: BackupService, scope: Scope, request: MoveReques
                 f"the move {other.id} has not ended: see `decube backups show {other.id}`"
             )
     if request.from_backup:
-        backup = select_backup(await service.list(scope), request, plan.volumes, scope.uid)
+        listed = await service.list(scope._replace(sees_earlier=True))
+        usable = [
+            found
+            for found in listed.operations
+            if scope.covers(found)
+            or (isinstance(found, Backup) and found.belongs_to(scope.uid, plan.volumes))
+        ]
+        backup = select_backup(replace(listed, operations=usable), request, plan.volumes, scope.uid)
     saved = {volume.name: volume for volume in backup.volumes} if backup else {}
     move = Move(
         **await service.new_fields(scope),
@@ -81,10 +90,12 @@ def select_backup(
 ) -> Backup:
     """Return the last backup with all the volumes, so that their files fit together.
 
-    That of an earlier namespace needs its id: the name may have been another team's.
+    That of an earlier namespace needs its id, unless the volumes were restored from it: the name
+    may have been another team's.
     """
     if INCOMPLETE in listed.warnings and not request.backup:
         raise Unavailable(INCOMPLETE)
+    earlier = ""
     for backup in listed.operations:
         if (
             isinstance(backup, Backup)
@@ -94,12 +105,14 @@ def select_backup(
             states = [volume.state for volume in backup.volumes if volume.name in claims]
             is_complete = len(states) == len(claims) and {*states} <= {"Saved", "Empty", "Excluded"}
             if is_complete and "Saved" in states:
-                if request.backup or backup.namespace_uid == namespace_uid:
+                if request.backup or backup.belongs_to(namespace_uid, claims):
                     return backup
-                raise NotFound(
-                    f"only an earlier namespace of this name has a backup of {min(claims)}: if it "
-                    f"had the same application, use --backup {backup.id}"
-                )
+                earlier = earlier or backup.id
+    if earlier:
+        raise NotFound(
+            f"only an earlier namespace of this name has a backup of {min(claims)}: if it had the "
+            f"same application, use --backup {earlier}"
+        )
     subject = f"the backup {request.backup} lacks" if request.backup else "no backup has"
     remedy = "; ".join(listed.warnings) or "see `decube backups list`"
     raise NotFound(f"{subject} the files of {' and '.join(claims)}: {remedy}")

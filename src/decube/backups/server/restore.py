@@ -61,6 +61,7 @@ async def run_restore(
         await volumes.run(backup, claims, progress)
         results = tuple(volumes.results.values())
         await context.records.update(restore, volumes=results)
+        await _link_volumes(context, restore, target_uid, results)
         saved_images = None if request.volume else manifest.images
         images = ImageRestorer(context, backup, saved_images or SavedImages(), restore.target)
         image_errors = await images.run(user, target_uid)
@@ -95,13 +96,34 @@ async def _write_cluster_scoped(writer: ObjectWriter, target: str, items: list[O
             await writer.write(obj)
 
 
-async def _resume_schedule(
-    context: BackupContext, backup: Backup, target: str, uid: str
-) -> None:
+async def _resume_schedule(context: BackupContext, backup: Backup, target: str, uid: str) -> None:
     """Give a deleted namespace that comes back its own schedule again."""
     schedule = (await context.records.schedules()).get(target)
     if schedule is not None and schedule.namespace_uid == backup.namespace_uid != uid:
         await context.records.put_schedule(replace(schedule, namespace_uid=uid), schedule)
+
+
+async def _link_volumes(
+    context: BackupContext, restore: Restore, uid: str, results: tuple[Volume, ...]
+) -> None:
+    """Let a later namespace of the same name recover the volumes that it has got from a backup.
+
+    The link is for whole volumes, so it shows a new owner of the name nothing that it lacks.
+    """
+    request = restore.request
+    names = {volume.name for volume in results if volume.state == "Restored"}
+    if not names or restore.target != restore.namespace or request.paths or request.to_volume:
+        return
+    for backup in await context.records.backups(restore.namespace):
+        # The link of an earlier restore ends, since its files are replaced.
+        link = uid if backup.id == request.backup and backup.namespace_uid != uid else ""
+        volumes = tuple(
+            replace(volume, restored_into=link) if volume.name in names else volume
+            for volume in backup.volumes
+        )
+        if volumes != backup.volumes:
+            with suppress(NotFound):
+                await context.records.update(backup, lambda _: True, volumes=volumes)
 
 
 def _impersonation(restore: Restore) -> list[tuple[str, str]]:

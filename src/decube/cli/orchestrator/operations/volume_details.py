@@ -12,8 +12,9 @@ from decube.cli.orchestrator.operations import api
 from decube.cli.orchestrator.options import Session
 from decube.kit.errors import DecubeError
 from decube.kit.tasks import for_each_concurrently
-from decube.kube.kinds import NODES
+from decube.kube.kinds import NAMESPACES, NODES
 from decube.kube.local_volumes import SIZES_PATH
+from decube.kube.metadata import name_of, uid_of
 
 _NODE_S_MAX: Final = 4.0
 
@@ -39,10 +40,15 @@ async def read_last_backups(session: Session) -> dict[str, datetime] | None:
         operations = await api.list_operations(session, "")
     except DecubeError:
         return None
+    uids = {}
+    with suppress(DecubeError):  # Otherwise those of an earlier namespace of the name count too.
+        namespaces, _ = await session.api.list(NAMESPACES, {})
+        uids = {name_of(namespace): uid_of(namespace) for namespace in namespaces}
     return {
         f"{backup.namespace}/{volume.name}": backup.created_at
         for backup in reversed(operations)
         if isinstance(backup, Backup) and backup.is_restorable
         for volume in backup.volumes
         if volume.state == "Saved"
+        if backup.belongs_to(uids.get(backup.namespace, backup.namespace_uid), (volume.name,))
     }
