@@ -252,6 +252,10 @@ def test_it_waits_for_runs_and_warns_about_volumes(server: Orchestrator, tmp_pat
     kept = call(server.kubeconfig, "GET", "/api/v1/persistentvolumes/pvc-1")
     assert "deletionTimestamp" not in kept["metadata"]
 
+    # It said that the files were being deleted.
+    done = InnerCli()("volumes", "remove", "pvc-1", "--yes", "--kubeconfig", str(server.kubeconfig))
+    assert "its files stay on e, which is no longer a node" in done.stdout, done.stderr
+
 
 def test_it_holds_after_restarts_and_restores(tmp_path: Path) -> None:
     with new_server(tmp_path) as server:

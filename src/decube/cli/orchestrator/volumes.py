@@ -216,18 +216,28 @@ def remove(
 ) -> None:
     """Delete an orphaned or released volume with all its files.
 
-    The agent of its node deletes them, as soon as it runs.
+    The agent of its node deletes them, as soon as it runs. If the node was retired or
+    deleted, the files stay on that machine.
 
     For example:
 
         decube volumes remove pvc-0a1b2c3d
     """
     from decube.cli.orchestrator.volume_inventory import find_volume
-    from decube.kube.kinds import PERSISTENT_VOLUMES
+    from decube.kube.kinds import NODES, PERSISTENT_VOLUMES
 
     local = cluster.run(lambda session: find_volume(session.api, name, node))
     _require_unbound(local)
-    confirm(f"delete all files of {name} on the node {local.node}", yes=yes)
+    nodes, _ = cluster.run(lambda session: session.api.list(NODES, {}))
+    question = f"delete all files of {name} on the node {local.node}"
+    result = f"is being deleted on the node {local.node}"
+    if all(known["metadata"]["name"] != local.node for known in nodes):
+        question = f"remove {name} from the cluster, and leave its files on {local.node}"
+        result = (
+            f"is removed from the cluster, but its files stay on {local.node}, which is no longer "
+            "a node: delete them there, or erase its disk"
+        )
+    confirm(question, yes=yes)
 
     async def work(session: Session) -> None:
         path = PERSISTENT_VOLUMES.path(name=name)
@@ -246,7 +256,7 @@ def remove(
             await session.api.call("DELETE", path, options)
 
     cluster.run(work)
-    _print_result(name, f"is being deleted on the node {local.node}", {"node": local.node}, output)
+    _print_result(name, result, {"node": local.node}, output)
 
 
 @app.command
