@@ -215,7 +215,7 @@ def _voters_without_data(overview: ClusterOverview) -> list[str]:
 
 
 def _machine_statuses(overview: ClusterOverview) -> tuple[MachineStatus, ...]:
-    """Return the status of each member, and of each live machine that is not a member."""
+    """Return the status of each member, and of each live machine that may become one."""
     by_url = {
         machine.metadata.peer_url: machine
         for machine in overview.machines
@@ -243,6 +243,8 @@ def _machine_statuses(overview: ClusterOverview) -> tuple[MachineStatus, ...]:
         )
         for machine in by_url.values()
         if machine.metadata is not None and machine.state in ("alive", "suspect")
+        # A retired server gossips until it is switched off, but can never become a member.
+        if overview.settings is None or overview.settings.admits(machine.metadata.peer_url)
     ]
     return tuple(sorted(statuses, key=lambda machine: machine.name))
 

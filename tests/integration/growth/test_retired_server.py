@@ -51,3 +51,10 @@ def test_agents_can_tell_a_server_that_is_down_from_a_retired_one(tmp_path: Path
         wait_for_servers(running=2, listed=2)
         with pytest.raises(DecubeError):
             cluster.write(last)
+
+        # It was listed as long as it ran, and `doctor` asked to start it.
+        assert last.name not in first.run("cluster", "members", "-o", "json")[1].split('"')
+        with first.network.entered():
+            assert last.host not in first.run("cluster", "status")[1]
+            code, output = first.run("doctor", "network/servers")
+        assert (code, servers[1].host in output, last.host in output) == (0, True, False), output
