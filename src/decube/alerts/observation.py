@@ -20,7 +20,7 @@ from decube.alerts.storage import ALIVE, SERVERS
 from decube.alerts.tracking import Observation, shorten
 from decube.alerts.types import ServerReport, Sighting
 from decube.kit.errors import DecubeError, NotFound
-from decube.model.problems import LEADER_LACKS_PART, Problem
+from decube.model.problems import LEADER_LACKS_PART, Problem, lost_machine_step
 from decube.serving.problem_evaluation import CHECK_FAILED, TIMEOUT_S, SharedEvaluation
 from decube.serving.problem_source import ProblemSource
 from decube.store.types import NO_LEASE, Put, has_revision
@@ -194,8 +194,9 @@ def _lost_server(name: str) -> Sighting:
         severity="error",
         reason=SERVER_LOST,
         message="has stopped reporting",
-        next_step="check that the machine runs, and run `decube doctor` there; if it is gone for "
-        f"good, run `decube alerts forget {name}`",
+        next_step="check that the machine runs, and run `decube doctor` there; "
+        f"{lost_machine_step(name)}; for a server that was not added with `decube join`, "
+        f"`decube alerts forget {name}` ends this alert",
         source="alerts",
     )
     return Sighting(problem)

@@ -24,6 +24,14 @@ ALARM_STEP: Final = (
 )
 
 
+def lost_machine_step(name: str) -> str:
+    """Return what alerts and `doctor` advise for a machine that does not come back."""
+    return (
+        f"if it is gone for good, run `decube nodes retire {name} --now`, and "
+        f"`decube volumes recover --from {name}` if it had volumes"
+    )
+
+
 class Problem(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What is wrong with one object, and what to do next.
 

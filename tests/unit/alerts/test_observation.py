@@ -13,6 +13,7 @@ from decube.alerts.observation import Observer, Reporter
 from decube.alerts.storage import AlertStorage, Rows, dismiss_server
 from decube.alerts.tracking import AlertTracker
 from decube.alerts.types import Ledger, ServerReport, Sighting
+from decube.doctor.checks.cluster import _find_node_problems
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Unavailable
 from decube.model.problems import Problem
@@ -20,6 +21,7 @@ from decube.serving.problem_source import ProblemSource
 
 if TYPE_CHECKING:
     from decube.keyring.service import Keyring
+    from decube.kube.api import Node
 
 EXPIRING = Problem(
     kind="Certificate",
@@ -73,6 +75,17 @@ async def test_the_problems_of_a_lost_server_are_unknown_until_it_is_forgotten()
         [*ledger.alerts],
     )
     assert await check(observer, Rows(), ledger) == (set(), [])
+
+
+async def test_a_lost_server_has_the_remedy_that_doctor_gives() -> None:
+    """Its mail only offered to forget it, and hid the remedy for its node's volumes."""
+    observer, rows = Observer("a", [], 180, ManualClock()), Rows(reports={"b": ServerReport(())})
+    (lost,) = (await observer.observe([], rows, Ledger(id=""))).problems.values()
+    unknown = {"conditions": [{"type": "Ready", "status": "Unknown"}]}
+    (result,) = _find_node_problems(cast("Node", {"metadata": {"name": "b"}, "status": unknown}))
+    for remedy in (lost.problem.next_step, result.remedy.replace("NODE", "b")):
+        assert "`decube nodes retire b --now`" in remedy
+        assert "`decube volumes recover --from b`" in remedy
 
 
 async def test_a_server_that_is_retired_while_it_runs_leaves_no_report() -> None:

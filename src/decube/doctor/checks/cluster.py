@@ -26,7 +26,7 @@ from decube.kit.text import count_of
 from decube.kit.version import product_version
 from decube.kube.metadata import name_of
 from decube.model.joining import THIRD_NEEDED
-from decube.model.problems import ALARM_STEP
+from decube.model.problems import ALARM_STEP, lost_machine_step
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -144,7 +144,7 @@ def _find_node_problems(node: Node) -> Iterator[Result]:
     view = UserScopedLister(_no_cache, may_read=lambda *_: False, now=after_startup)
     finding = diagnose_node(view, node)
     if finding and finding.severity == "error":
-        remedy = f"{finding.next_step}; if the machine is gone, `decube nodes retire NODE`"
+        remedy = f"{finding.next_step}; {lost_machine_step('NODE')}"
         yield Result("error", finding.message, remedy)
         return
     if finding:
