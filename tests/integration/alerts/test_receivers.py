@@ -118,7 +118,10 @@ def test_chat_webhook_and_heartbeat_with_a_failing_receiver(
     files = (file for file in (node.directory / "data").rglob("*") if file.is_file())
     assert not [file for file in files if b"SECRET-" in file.read_bytes()]
 
-    run(node, "alerts", "silences", "add", "--name", "be*", "--comment", "<b>moved</b>")
+    assert "matches no alert" in run(node, "alerts", "silences", "add", "--name", "baet")
+    run(node, "alerts", "silences", "remove", listed(node, "silences")[0]["id"])
+    added = run(node, "alerts", "silences", "add", "--name", "be*", "--comment", "<b>moved</b>")
+    assert "warning" not in added
     assert "silenced" in run(node, "alerts", "list")
     with browser() as running, visit(running, node.rest_address) as page:
         page.get_by_role("link", name="Alerts").first.click()

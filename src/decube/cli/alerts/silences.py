@@ -1,6 +1,7 @@
 """`decube alerts silences`: alerts that are not sent for some time."""
 
 import math
+import sys
 from dataclasses import asdict, dataclass
 from typing import Annotated, Final
 from urllib.parse import quote
@@ -11,9 +12,9 @@ from decube.cli.options import ObjectOutput, Server, parse_timeout_option
 from decube.cli.parsing.values import ALLOW_EMPTY, parsed_by
 from decube.cli.terminal.output import format_pairs, print_line, print_list, print_object
 from decube.cli.terminal.table import Columns, print_table
-from decube.client.routes import ALERT_SILENCES
+from decube.client.routes import ALERT_SILENCES, ALERTS
 from decube.kit.durations import Duration
-from decube.kit.errors import Invalid, NotFound
+from decube.kit.errors import DecubeError, Invalid, NotFound
 
 _COLUMNS: Final = Columns(("ID", "MATCHES", "ENDS", "USER", "COMMENT"), required=3)
 _DURATION_DEFAULT: Final = Duration.of_seconds(2 * 3600)
@@ -67,6 +68,25 @@ def add(
         print_object(silence, output)
     else:
         print_line(f"silence/{silence['id']} added, until {silence['ends_at']}")
+    if not everything and _matches_nothing(server, match):
+        print(
+            "warning: it matches no alert that fires now; if it should, compare it with "
+            "`decube alerts list`",
+            file=sys.stderr,
+        )
+
+
+def _matches_nothing(server: Server, match: Match) -> bool:
+    import msgspec
+
+    from decube.alerts.types import AlertList, SilenceRule
+
+    try:
+        listed = msgspec.convert(server.client().call("GET", ALERTS), AlertList)
+    except DecubeError:  # The silence exists, also if its user may not list alerts.
+        return False
+    rule = SilenceRule(**asdict(match))
+    return not any(rule.matches(alert.problem) for alert in listed.alerts if not alert.resolved_at)
 
 
 @app.command(name="list")
