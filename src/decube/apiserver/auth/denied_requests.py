@@ -5,8 +5,9 @@ Only in the memory of one server: a client that retries would turn each denial i
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
+from decube.apiserver.diagnosis.denied_request import DeniedRequest
 from decube.kube.errors import StatusError
 
 if TYPE_CHECKING:
@@ -22,20 +23,6 @@ _ACCOUNTS_MAX: Final = 1000
 _REQUESTS_PER_ACCOUNT_MAX: Final = 8
 _NAME_LENGTH_MAX: Final = 253
 _AGE_S_MAX: Final = 3600
-
-
-class DeniedRequest(NamedTuple):
-    """What an account was not allowed to do. `pod` is "" unless its token is bound to one."""
-
-    verb: str
-    resource: str
-    namespace: str
-    pod: str
-
-    def __str__(self) -> str:
-        """Continue a sentence about the account."""
-        scope = f"in the namespace {self.namespace}" if self.namespace else "at the cluster scope"
-        return f"cannot {self.verb} {self.resource} {scope}"
 
 
 class DeniedRequestLog:

@@ -42,7 +42,7 @@ from decube.registry.upgrade_marks import MARK_PREFIX
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator
 
-    from decube.apiserver.auth.denied_requests import DeniedRequest
+    from decube.apiserver.diagnosis.denied_request import DeniedRequest
     from decube.apiserver.diagnosis.view import MayRead
     from decube.kit.clock import Clock
     from decube.kube.kinds import ResourceKind

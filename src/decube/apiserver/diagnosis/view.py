@@ -28,7 +28,7 @@ from decube.registry.storage.unreadable import REMEDY
 if TYPE_CHECKING:
     from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 
-    from decube.apiserver.auth.denied_requests import DeniedRequest
+    from decube.apiserver.diagnosis.denied_request import DeniedRequest
     from decube.apiserver.diagnosis.findings import DiagnosedObjectRef
     from decube.apiserver.diagnosis.indexes import WarningEvent
     from decube.kube.api import Pod

@@ -18,7 +18,7 @@ from decube.kube.metadata import name_of, namespace_of, uid_of
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.apiserver.auth.denied_requests import DeniedRequest
+    from decube.apiserver.diagnosis.denied_request import DeniedRequest
     from decube.apiserver.diagnosis.mistakes.templates import Template
     from decube.apiserver.diagnosis.view import UserScopedLister
     from decube.kube import api
