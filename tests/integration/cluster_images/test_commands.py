@@ -168,9 +168,10 @@ def test_invalid_input_is_named(teams: Teams, tmp_path: Path) -> None:
 
 def test_an_empty_list_points_to_other_namespaces(teams: Teams) -> None:
     """After `decube deploy`, which uses a namespace of its own, it showed only a header."""
-    done = InnerCli({"KUBECONFIG": str(teams.server.kubeconfig)})("images", "list")
+    teams.add_ordinary_namespace("empty")
+    done = InnerCli({"KUBECONFIG": str(teams.server.kubeconfig)})("images", "list", "-n", "empty")
     assert done.returncode == 0
-    assert "no images in the namespace default\n  -A shows all" in done.stderr
+    assert "no images in the namespace empty\n  -A shows all" in done.stderr
 
 
 @pytest.mark.slow
