@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
 import pytest
@@ -12,6 +13,8 @@ from tests.support.orchestrator.backups import Backups, restic_on_path
 from tests.support.orchestrator.image_archives import Images, write_docker_archive
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.orchestrator.teams import Teams
+from tests.support.waiting import wait_until
+from tools.servers import EtcdProcess
 
 from decube.images.server.directory import digest_of
 from decube.kube import kinds
@@ -133,3 +136,46 @@ def test_a_missing_or_damaged_image_makes_a_backup_partial(teams: Teams) -> None
     assert (backup["phase"], len(backup["errors"])) == ("Partial", 2)
     assert "of configmap settings is missing" in str(backup["errors"])
     assert "of deployment web: no running server has an intact copy" in str(backup["errors"])
+
+
+@pytest.mark.slow  # three servers, and a failover
+def test_another_leader_restores_the_images_that_the_first_had_to_fetch(tmp_path: Path) -> None:
+    with restic_on_path(tmp_path), EtcdProcess(tmp_path) as etcd, ExitStack() as stack:
+        etcd.ensure_started()
+
+        def start(name: str) -> Orchestrator:
+            (tmp_path / name).mkdir()
+            settings = {
+                "DECUBE_STORE_BACKEND": "etcd",
+                "DECUBE_STORE_ENDPOINTS": etcd.etcd_address,
+                "DECUBE_STORE_LEADER_TTL": "5s",
+                "DECUBE_CLUSTER_SECRET": SECRET,
+                "DECUBE_NODE_ID": name,
+            }
+            server = stack.enter_context(Orchestrator(tmp_path / name, **settings))
+            server.ensure_started()
+            return server
+
+        def wait_for_copies(namespace: str) -> None:
+            def count() -> int:
+                return int(Images(third).run("list", "-n", namespace)["images"][0]["copies"])
+
+            wait_until(lambda: count() == 3, "each server has the image", 60)
+
+        first, _, third = start("a"), start("b"), start("c")
+        third.kubectl("create", "namespace", "shop")
+        deploy(third, "shop", b"intact")
+        wait_for_copies("shop")
+        next(first.directory.glob(f"data/images/*/{digest_of(b'intact')[7:]}")).write_text("broken")
+        backups = Backups(third, "shop")
+        backup = backups.run("create")
+        assert (backup["server"], backup["images"]) == ("a", 1)
+
+        first.kill()
+        assert Backups(third).run("create")["server"] != "a"
+        first.ensure_started()
+        wait_for_copies("shop")
+        wait_until(lambda: backups.phases()[backup["id"]] == "Succeeded", "its backup", 60)
+        backups.run("restore", backup["id"], "--to-namespace", "copy")
+        wait_for_copies("copy")
+        assert ready(third, "copy") == [deployed(third, "copy")]

@@ -15,6 +15,7 @@ from tests.support.nodes.containerd import IMAGE
 from tests.support.nodes.images import Image
 from tests.support.nodes.machines import cluster_of_machines
 from tests.support.nodes.traefik import write_traefik_archive
+from tests.support.orchestrator.backups import restic_on_path
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 
@@ -235,9 +236,9 @@ def test_a_domain_is_served_without_a_gap(tmp_path: Path) -> None:
         assert "shop.test-tls" in str(shop.objects("secrets"))
 
 
-@pytest.mark.slow
-@pytest.mark.timeout(600)
-def test_a_lone_dockerfile_is_built_and_a_change_sends_one_layer(tmp_path: Path) -> None:
+@contextmanager
+def built_shop(tmp_path: Path) -> Iterator[tuple[Shop, Cli]]:
+    """Run a node, in the directory `shop` with a Dockerfile that serves its `index.html`."""
     builder, policy = tmp_path / "buildah", tmp_path / ".config/containers/policy.json"
     policy.parent.mkdir(parents=True)
     policy.write_text(json.dumps({"default": [{"type": "insecureAcceptAnything"}]}))
@@ -252,12 +253,59 @@ def test_a_lone_dockerfile_is_built_and_a_change_sends_one_layer(tmp_path: Path)
             'CMD ["/bin/httpd", "-fp", "8088", "-h", "/www"]\n'
         )
         patch.chdir(context)
-        cli = Cli({"KUBECONFIG": str(cluster.kubeconfig), "DECUBE_BUILDER": str(builder)})
+        yield shop, Cli({"KUBECONFIG": str(cluster.kubeconfig), "DECUBE_BUILDER": str(builder)})
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_a_lone_dockerfile_is_built_and_a_change_sends_one_layer(tmp_path: Path) -> None:
+    with built_shop(tmp_path) as (shop, cli):
         for version, sent in (("one", 2), ("two", 1)):
-            (context / "index.html").write_text(version)
+            (tmp_path / "shop/index.html").write_text(version)
             done = cli("deploy")
             assert f"web: sent {sent} of 2 layers" in done.stderr
             assert done.stdout.endswith(":8088\n"), done.stderr
             wait_until(lambda version=version: shop.page() == version, "it responds")  # type: ignore[misc]
         assert cli("apps", "rollback", "shop").returncode == 0
         wait_until(lambda: shop.page() == "one", "the first image responds")
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_a_built_application_runs_again_from_its_backup(tmp_path: Path) -> None:
+    with restic_on_path(tmp_path), built_shop(tmp_path) as (shop, cli):
+
+        def run(*arguments: str) -> str:
+            done = cli(*arguments)
+            assert done.returncode == 0, done.stdout + done.stderr
+            return done.stdout
+
+        def deploy(version: str) -> str:
+            (tmp_path / "shop/index.html").write_text(version)
+            return run("deploy")
+
+        def wait_until_it_serves(version: str) -> None:
+            wait_until(lambda: shop.page() == version, f"version {version} responds", 120)
+
+        def delete(namespace: str) -> None:
+            run("delete", "namespace", namespace)
+            wait_until(lambda: cli("get", "namespace", namespace).returncode, "it is gone", 120)
+            run("images", "remove", "--orphaned", "--yes")
+
+        deploy("one")
+        run("backups", "create", "-n", "shop")
+        delete("shop")
+        run("backups", "restore", "-n", "shop")
+        wait_until_it_serves("one")
+        wait_until(lambda: cli("apps", "status", "shop").returncode == 0, "it is ready", 60)
+        assert deploy("two").startswith("revision 2 of shop is running")
+        wait_until_it_serves("two")
+        run("apps", "rollback", "shop")
+        wait_until_it_serves("one")
+
+        # Under another name the image has another digest, so the node cannot have it already.
+        delete("shop")
+        run("backups", "restore", "-n", "shop", "--to-namespace", "copy")
+        ready = ("get", "deployment/web", "-n", "copy", "-o", "json")
+        wait_until(lambda: json.loads(run(*ready))["status"].get("readyReplicas"), "it runs", 120)
+        assert run("exec", "-n", "copy", "deploy/web", "--", "cat", "/www/index.html") == "one"
