@@ -5,6 +5,7 @@ Only in the memory of one server: a client that retries would turn each denial i
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Final
 
 from decube.apiserver.diagnosis.denied_request import DeniedRequest
@@ -22,6 +23,8 @@ _POD_NAME: Final = "authentication.kubernetes.io/pod-name"
 _ACCOUNTS_MAX: Final = 1000
 _REQUESTS_PER_ACCOUNT_MAX: Final = 8
 _NAME_LENGTH_MAX: Final = 253
+_WORD: Final = re.compile(r"[a-z0-9-]{0,63}")
+"""The client chooses namespace and subresource, which `why` shows and puts into a command."""
 _AGE_S_MAX: Final = 3600
 
 
@@ -36,8 +39,8 @@ class DeniedRequestLog:
     def record(self, user: User, target: ResourceRequest) -> None:
         """Note a denial, unless the user is no service account."""
         is_account = user.name.startswith(_ACCOUNT_PREFIX) and user.uid
-        length = max(map(len, (target.namespace, target.name, target.subresource)))
-        if not is_account or length > _NAME_LENGTH_MAX:
+        is_plain = all(map(_WORD.fullmatch, (target.namespace, target.subresource)))
+        if not is_account or not is_plain or len(target.name) > _NAME_LENGTH_MAX:
             return
         resource = "/".join(filter(None, (target.kind.group_resource, target.subresource)))
         pod = "".join(dict(user.extra).get(_POD_NAME, ()))

@@ -26,6 +26,8 @@ _CANDIDATES_MAX: Final = 100
 _CRASHES_MIN: Final = 2
 _RECOVERY_S: Final = 10
 """A container that has crashed repeatedly counts as recovered after it has run this long."""
+_STABLE_S: Final = 600
+"""After a run of this length the back-off starts again, so one restart is no crash loop."""
 _EXIT_CODES_OF_STOPS: Final = (0, 137, 143)
 """A container that the agent stops exits in order, by SIGKILL or by SIGTERM."""
 _SCHEDULING_STEPS: Final = {
@@ -84,7 +86,9 @@ def diagnose_restarted_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
     for status in pod.get("status", {}).get("containerStatuses", ()) if pods.is_active(pod) else ():
         started = status.get("state", {}).get("running", {}).get("startedAt")
         is_new = started and view.seconds_since(started) < _RECOVERY_S
-        if is_new and status.get("restartCount", 0) >= _CRASHES_MIN:
+        last_start = status.get("lastState", {}).get("terminated", {}).get("startedAt")
+        was_brief = view.seconds_since(last_start) < _STABLE_S
+        if is_new and was_brief and status.get("restartCount", 0) >= _CRASHES_MIN:
             return _diagnose_container_exit(view, pod, status, is_looping=True)
     return None
 

@@ -26,7 +26,7 @@ from decube.registry.storage.rows import decode_stored_object
 from decube.registry.storage.unreadable import REMEDY
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
+    from collections.abc import Callable, Hashable, Iterable, Iterator, KeysView, Mapping
 
     from decube.apiserver.diagnosis.denied_request import DeniedRequest
     from decube.apiserver.diagnosis.findings import DiagnosedObjectRef
@@ -122,16 +122,18 @@ class UserScopedLister:
         self._require_read_permission(kind, namespace, name)
         return self._cache_of(kind).get(kind.key(namespace, name)) is not None
 
-    def keys_of(self, target: DiagnosedObjectRef, *, with_binary: bool = True) -> list[str] | None:
+    def keys_of(
+        self, target: DiagnosedObjectRef, *, with_binary: bool = True
+    ) -> KeysView[str] | None:
         """Return the keys of a ConfigMap or Secret; None if it is missing, or they are unknown."""
         return self.memoize(UserScopedLister._keys_of, target, with_binary)
 
-    def _keys_of(self, target: DiagnosedObjectRef, with_binary: bool) -> list[str] | None:  # noqa: FBT001
+    def _keys_of(self, target: DiagnosedObjectRef, with_binary: bool) -> KeysView[str] | None:  # noqa: FBT001
         obj = self.get(*target) if self.can_check(*target) else None
         if obj is None or (target.kind is kinds.SECRETS and not self.knows_keys_of(obj)):
             return None
         binary = obj.get("binaryData") if with_binary else None
-        return sorted((*(obj.get("data") or ()), *(binary or ())))
+        return dict.fromkeys(sorted((*(obj.get("data") or ()), *(binary or ())))).keys()
 
     def list_if_allowed(self, kind: ResourceKind[AnyObjectT], namespace: str) -> list[AnyObjectT]:
         """Return the objects of a namespace, which must not be changed; [] if that is forbidden."""

@@ -37,7 +37,9 @@ def check_binding(
     for account in _accounts_of(binding):
         if cause := find_missing(view, *account):
             message = f"names an unknown account in the namespace {account.namespace}"
-            yield mistake(subject, message, cause)
+            # Charts name the accounts of Kubernetes' controllers, which DeCube's do not need.
+            is_suspicion = account.namespace == "kube-system"
+            yield replace(mistake(subject, message, cause), is_suspicion=is_suspicion)
 
 
 def check_service_account(
@@ -76,7 +78,8 @@ def _check_permissions(
             cause=broken.pop(0) if broken else None,
         )
     for cause in broken:
-        yield mistake(account, "has a binding without effect", cause)
+        finding = mistake(account, "has a binding without effect", cause)
+        yield replace(finding, is_suspicion=cause.is_suspicion)
 
 
 def _last_denied_request(
@@ -95,22 +98,27 @@ def _last_denied_request(
 def _broken_bindings(
     view: UserScopedLister, account: DiagnosedObjectRef, scope: str
 ) -> Iterator[Finding]:
-    """Yield the bindings that lack their role, or name a missing namesake of the account."""
+    """Yield the bindings that lack their role, and as suspicions those meant for the account."""
     by_name = view.memoize(_bindings_by_account_name, scope)
+    is_bound = any(account in _accounts_of(item) for _, item in by_name.get(account.name, ()))
     for subject, binding in by_name.get(account.name, ()):
         namesakes = [other for other in _accounts_of(binding) if other.name == account.name]
         if account in namesakes:
             if finding := _find_missing_role(view, subject, binding):
                 yield finding
-        elif account.name != "default" and (cause := find_missing(view, *namesakes[0])):
+        elif is_bound or account.name == "default":
+            continue
+        elif cause := find_missing(view, *namesakes[0]):
             message = f"names the account in the namespace {namesakes[0].namespace}"
             step = f"set the namespace of its subject to {account.namespace}"
-            yield Finding(subject, cause.reason, f"{message}, which has none", step, "warning")
+            message += ", which has none"
+            yield Finding(subject, cause.reason, message, step, "warning", is_suspicion=True)
     if scope != account.namespace or account.name in by_name or account.name == "default":
         return
     # An account without any binding was probably meant by one that names a missing account.
     for subject, cause in view.memoize(_bindings_of_missing_accounts, scope)[:1]:
-        yield mistake(subject, f"names the account {cause.subject.name}", cause)
+        finding = mistake(subject, f"names the account {cause.subject.name}", cause)
+        yield replace(finding, is_suspicion=True)
 
 
 def _bindings_by_account_name(view: UserScopedLister, scope: str) -> dict[str, list[_Binding]]:

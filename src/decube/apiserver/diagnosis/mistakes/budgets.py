@@ -57,7 +57,8 @@ def check_budget(
         detail = f"no pod has the labels {format_label_selector(selector)}"
         message = f"protects nothing: {detail if selector else 'it has no selector'}"
         step = f"compare it with `decube get pods -n {subject.namespace} --show-labels`"
-        yield Finding(subject, "NoMatchingPods", message, step, "warning")
+        is_managed = controller_of(budget) is not None  # Its operator may label pods later.
+        yield Finding(subject, "NoMatchingPods", message, step, "warning", is_suspicion=is_managed)
     elif pod := view.first_pod_matching(subject.namespace, selector):
         others = [item for item in _budgets_of(view, pod) if name_of(item) != subject.name]
         if finding := _find_overlap([budget, *others]):

@@ -113,18 +113,24 @@ def check_isolation(view: UserScopedLister, template: Template) -> Iterator[Find
 def check_ports_of_service(
     view: UserScopedLister, subject: DiagnosedObjectRef, service: api.Service
 ) -> Iterator[Finding]:
-    """Yield a finding for each port of a Service to which its pods accept no connection."""
+    """Yield a finding for each port of a Service to which its pods accept no connection.
+
+    Beside an open port it is only a suspicion: that for metrics is often closed on purpose.
+    """
     if not view.list_if_allowed(kinds.NETWORK_POLICIES, subject.namespace):
         return
-    for number, port in _target_ports(view, service):
-        if not (policies := _isolating(view, port.pod, "Ingress")):
-            return
-        rules = [rule for item in policies for rule in _rules(item, "Ingress")]
+    targets = list(_target_ports(view, service))
+    if not targets or not (policies := _isolating(view, targets[0][1].pod, "Ingress")):
+        return
+    rules = [rule for item in policies for rule in _rules(item, "Ingress")]
+    has_open_port = any(port.is_among(ports) for _, port in targets for _, ports in rules)
+    for number, port in targets:
         allowed = [peers for peers, ports in rules if port.is_among(ports)]
         if not allowed:
             step = f"allow ingress to {port}: policies see the pod's port, not the Service's"
             cause = _blame(policies, "PortNotAllowed", f"allows no ingress to {port}", step)
-            yield mistake(subject, f"is unreachable on the port {number}", cause)
+            finding = mistake(subject, f"is unreachable on the port {number}", cause)
+            yield replace(finding, is_suspicion=has_open_port)
         elif all(peers and not _has_pods(view, subject.namespace, peers) for peers in allowed):
             message = f"allows ingress to {port} only from pods that do not exist"
             step = "compare its `from` with the labels of the clients and of their namespace"
@@ -308,7 +314,10 @@ def _named_services(
     view: UserScopedLister, template: Template
 ) -> Iterator[tuple[DiagnosedObjectRef, int, bool]]:
     """Yield what may be a Service, its port or 0, and whether the name can be nothing else."""
-    text = " ".join(_settings_of(view, template))[:_TEXT_LENGTH_MAX]
+    text = ""
+    for setting in _settings_of(view, template):  # A pod can name a ConfigMap many times.
+        if len(text := f"{text} {setting}"[:_TEXT_LENGTH_MAX]) == _TEXT_LENGTH_MAX:
+            break
     for host, port in islice(dict.fromkeys(_ADDRESS.findall(text)), _ADDRESSES_MAX):
         name, is_certain = host, False
         if host.endswith(".svc") or ".svc." in host:

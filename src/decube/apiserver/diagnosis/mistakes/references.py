@@ -37,7 +37,7 @@ def check_stateful_set(
     cause, is_suspicion = find_missing(view, *target), False
     if target.name and view.may_read(*target) and (service := view.get(*target)):
         selector = service["spec"].get("selector") or {}
-        if not selector.items() <= spec["template"]["metadata"].get("labels", {}).items():
+        if not _selects_pods_of(view, selector, stateful_set):
             message = f"selects other pods: {format_label_selector(selector)}"
             cause = Finding(target, "WrongSelector", message, "correct its selector")
         elif service["spec"].get("clusterIP") != "None":
@@ -53,14 +53,25 @@ def check_stateful_set(
             yield replace(mistake(subject, "may get no new volumes", cause), is_suspicion=True)
 
 
+def _selects_pods_of(
+    view: UserScopedLister, selector: dict[str, str], stateful_set: api.StatefulSet
+) -> bool:
+    """Look at the pods too: controllers add labels, such as a pod's name or its role."""
+    if selector.items() <= stateful_set["spec"]["template"]["metadata"].get("labels", {}).items():
+        return True
+    owned = view.list_owned_objects(kinds.PODS, stateful_set)
+    return any(selector.items() <= labels_of(pod).items() for pod in owned)
+
+
 def check_service(
     view: UserScopedLister, subject: DiagnosedObjectRef, service: api.Service
 ) -> Iterator[Finding]:
     """Yield a finding if a Service has neither selector nor endpoints, or is a broken alias."""
     spec = service["spec"]
     if spec.get("type") == "ExternalName":
-        match spec.get("externalName", "").split("."):
-            case [name, namespace, "svc", *_]:
+        host = spec.get("externalName", "").removesuffix(".")
+        match host.removesuffix(".cluster.local").split("."):
+            case [name, namespace, "svc"]:
                 if cause := find_missing(view, kinds.SERVICES, namespace, name):
                     yield mistake(subject, "is an alias of nothing", cause)
             case _:

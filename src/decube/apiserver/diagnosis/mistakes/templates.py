@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from difflib import get_close_matches
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
@@ -79,20 +80,22 @@ def find_missing_key(
         return None
     if (key := next((key for key in keys if key not in present), None)) is None:
         return None
-    candidates = {name.lower(): name for name in present[:_SIMILAR_CANDIDATES_MAX]}
+    candidates = {name.lower(): name for name in islice(present, _SIMILAR_CANDIDATES_MAX)}
     similar = get_close_matches(key.lower(), candidates, 1)
     step = f"use the key {candidates[similar[0]]}" if similar else "correct the reference"
-    message = f"has no key {key}; it has {join_abbreviated(present, _NAMES_MAX) or 'none'}"
+    message = f"has no key {key}; it has {join_abbreviated(list(present), _NAMES_MAX) or 'none'}"
     return Finding(target, "KeyNotFound", message, f"{step}, or add the key {key}")
 
 
 def check_references(view: UserScopedLister, template: Template) -> Iterator[Finding]:
     """Yield a finding for each missing ConfigMap, Secret, key, claim, account and class."""
     spec, namespace = template.pod["spec"], template.namespace
-    causes = [
-        find_missing_key(view, DiagnosedObjectRef(kind, namespace, name), keys, is_file=is_file)
-        for kind, name, keys, is_file in dict.fromkeys(_required_config(spec))
-    ]
+    # Lazily, since the search for similar keys is slow, and only the first findings are used.
+    for kind, name, keys, is_file in dict.fromkeys(_required_config(spec)):
+        target = DiagnosedObjectRef(kind, namespace, name)
+        if cause := find_missing_key(view, target, keys, is_file=is_file):
+            yield template.cannot_start(cause)
+    causes = []
     for volume in spec.get("volumes", ()):
         claim = volume.get("persistentVolumeClaim", {}).get("claimName", "")
         causes.append(find_missing(view, kinds.PERSISTENT_VOLUME_CLAIMS, namespace, claim))
@@ -147,8 +150,8 @@ def check_registry_logins(
     references: Iterable[api.LocalObjectReference],
 ) -> Iterator[Finding]:
     """Yield a finding for each of `imagePullSecrets` that is missing or has another type."""
-    for reference in references:
-        target = DiagnosedObjectRef(kinds.SECRETS, subject.namespace, reference.get("name", ""))
+    for name in dict.fromkeys(reference.get("name", "") for reference in references):
+        target = DiagnosedObjectRef(kinds.SECRETS, subject.namespace, name)
         cause = find_missing(view, *target)
         if not cause and target.name and view.keys_of(target) is not None:
             secret_type = (view.get(*target) or {}).get("type", "Opaque")
