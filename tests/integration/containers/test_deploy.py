@@ -303,9 +303,10 @@ def test_a_built_application_runs_again_from_its_backup(tmp_path: Path) -> None:
         run("apps", "rollback", "shop")
         wait_until_it_serves("one")
 
-        # Under another name the image has another digest, so the node cannot have it already.
+        # Under another name the images have other digests, so the node cannot have them already.
+        run("backups", "create", "-n", "shop")
         delete("shop")
         run("backups", "restore", "-n", "shop", "--to-namespace", "copy")
-        ready = ("get", "deployment/web", "-n", "copy", "-o", "json")
-        wait_until(lambda: json.loads(run(*ready))["status"].get("readyReplicas"), "it runs", 120)
-        assert run("exec", "-n", "copy", "deploy/web", "--", "cat", "/www/index.html") == "one"
+        wait_until_it_serves("one")
+        run("apps", "rollback", "shop", "-n", "copy")
+        wait_until_it_serves("two")
