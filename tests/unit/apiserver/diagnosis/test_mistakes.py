@@ -189,6 +189,15 @@ CASES: list[tuple[Callable[..., list[Stored]], object, object, str]] = [
         "registry",
         "has the type Opaque",
     ),
+    (lambda size: app({"resources": {"limits": {"memory": size}}}), "256m", "256M", "only 256m"),
+    (
+        lambda uid: app(
+            {"securityContext": {"runAsUser": uid}}, securityContext={"runAsNonRoot": True}
+        ),
+        0,
+        1000,
+        "runAsNonRoot and user 0",
+    ),
     (lambda name: app(serviceAccountName=name), "none", "web", "ServiceAccount none does not"),
     (lambda name: app(priorityClassName=name), "none", "", "PriorityClass none does not"),
     (lambda name: app(runtimeClassName=name), "none", "", "RuntimeClass none does not"),
@@ -337,6 +346,40 @@ async def test_a_suspicion_is_only_a_hint_for_a_healthy_workload() -> None:
     diagnosis = await why(objects)
     assert diagnosis.causes == []
     assert [hint.reason for hint in diagnosis.hints] == ["RoleNotFound", "DnsNotAllowed"]
+
+
+def sub_path(key: str) -> list[Stored]:
+    mount = {"volumeMounts": [{"name": "files", "mountPath": "/url", "subPath": key}]}
+    return app(mount, volumes=[{"name": "files", "configMap": {"name": "settings"}}])
+
+
+def cron_job(pool: str) -> list[Stored]:
+    template = {"spec": {"containers": [], "nodeSelector": {"pool": pool}}}
+    spec = {"schedule": "0 3 * * *", "suspend": True}
+    job = stored(
+        kinds.CRON_JOBS, "a", spec=spec | {"jobTemplate": {"spec": {"template": template}}}
+    )
+    return [job, stored(kinds.NODES, "one", metadata={"labels": {"pool": "web"}})]
+
+
+def memory(field: str, amount: str) -> list[Stored]:
+    return app({"resources": {field: {"memory": amount}}})
+
+
+@pytest.mark.parametrize(
+    ("build", "wrong", "right", "reason"),
+    [
+        (sub_path, "uri", "url", "KeyNotFound"),
+        (cron_job, "batch", "web", "NoMatchingNodes"),
+        (partial(memory, "requests"), "256m", "1", "WrongMemoryUnit"),
+    ],
+)
+async def test_a_setting_that_may_be_meant_is_a_hint(
+    build: Callable[[str], list[Stored]], wrong: str, right: str, reason: str
+) -> None:
+    diagnosis = await why(build(wrong))
+    assert (diagnosis.causes, [hint.reason for hint in diagnosis.hints]) == ([], [reason])
+    assert (await why(build(right))).hints == []
 
 
 async def test_the_list_of_problems_has_no_mistakes_without_effect() -> None:

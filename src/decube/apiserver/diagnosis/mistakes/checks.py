@@ -13,7 +13,14 @@ from typing import TYPE_CHECKING, Any, Final, cast
 import structlog
 
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding, ReadForbidden
-from decube.apiserver.diagnosis.mistakes import accounts, budgets, policies, references, templates
+from decube.apiserver.diagnosis.mistakes import (
+    accounts,
+    budgets,
+    containers,
+    policies,
+    references,
+    templates,
+)
 from decube.apiserver.diagnosis.mistakes.templates import Template
 from decube.apiserver.diagnosis.pods import diagnose_restarted_pod
 from decube.kit.errors import Invalid
@@ -47,6 +54,10 @@ _POD_CHECKS: Final[tuple[_PodCheck, ...]] = (
     templates.check_admission,
     templates.check_pull_secrets,
     templates.check_probe_ports,
+    containers.check_memory_units,
+    containers.check_user,
+    containers.check_sub_paths,
+    containers.check_nodes_of_cron_job,
     *_OUTSIDE,
     budgets.check_budgets_of_pod,
 )
