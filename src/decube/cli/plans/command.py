@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 app = App(name="plan", version_flags=[])
 EXIT_CODES: Final = {"no-change": 0, "safe": 40, "harm": 41}
+_MEMORY_BYTES_MIN: Final = 1024**2
 
 
 @Parameter(name="*", negative=())
@@ -49,6 +50,12 @@ class Operations:
             raise Invalid(message, field="add-machines")
         if (self.like or self.cpu or self.memory) and not self.add_machines:
             raise Invalid("--like, --cpu and --memory need --add-machines", field="add-machines")
+        if self.cpu and _millis_of(self.cpu) <= 0:
+            raise Invalid(f'--cpu "{self.cpu}" is not a number of CPUs, like 8', field="cpu")
+        # A number without a unit is bytes, and nobody means a machine with 32 of them.
+        if self.memory and _millis_of(self.memory) < 1000 * _MEMORY_BYTES_MIN:
+            message = f'--memory "{self.memory}" is not the memory of a machine, like 32Gi'
+            raise Invalid(message, field="memory")
         for argument in self.scale:
             _parse_scale(argument)
 
@@ -155,6 +162,16 @@ def _parse_scale(argument: str) -> tuple[str, int]:
     if "/" not in target or not (replicas.isascii() and replicas.isdigit() and len(replicas) < 10):  # noqa: PLR2004 - int32
         raise Invalid(f'"{argument}" is not TYPE/NAME=REPLICAS, like deploy/web=5', field="scale")
     return target, int(replicas)
+
+
+def _millis_of(quantity: str) -> int:
+    """Return the thousandths of a quantity, or 0 if the text is none."""
+    from decube.kube.quantities import parse_quantity
+
+    try:
+        return parse_quantity(quantity).milli_value
+    except ValueError:
+        return 0
 
 
 def _node_name(argument: str) -> str:

@@ -40,7 +40,32 @@ _NAMES_MAX: Final = 6
 
 
 async def make_plan(session: Session, body: PlanBody) -> Report:
-    """Return the report of a plan. Raises `DecubeError`."""
+    """Return the report of a plan. Raises `DecubeError`, such as `NotFound` for a wrong name."""
+    report = await _request_plan(session, body)
+    _raise_if_name_is_wrong(body, report)
+    return report
+
+
+def _raise_if_name_is_wrong(body: PlanBody, report: Report) -> None:
+    """Raise `NotFound` if a change names a missing object: that is a typo, and no harm.
+
+    Only the sandbox can tell, since an earlier change may create the object. If another change is
+    rejected, that may be the cause, and the report shows both.
+    """
+    rejected = [entry for entry in report.entries if entry.category == "rejected"]
+    if rejected and all(
+        entry.reason == "NotFound"
+        and entry.change is not None
+        and not isinstance(body.changes[entry.change], Apply)
+        for entry in rejected
+    ):
+        subject = rejected[0].subject
+        scope = f" -n {subject.namespace}" if subject.namespace else ""
+        hint = f"`decube get {subject.resource}{scope}` lists the names"
+        raise NotFound(rejected[0].message.removeprefix("is rejected: "), hint=hint)
+
+
+async def _request_plan(session: Session, body: PlanBody) -> Report:
     if not body.changes and not body.survive:
         return Report(verdict="no-change")
     if len(body.changes) > CHANGES_MAX:
