@@ -24,7 +24,9 @@ def new_entries(changed: Outcome, baseline: Outcome) -> list[Entry]:
     compared = (compare_workload(new, workloads.get(new.subject)) for new in changed.workloads)
     entries = [*filter(None, compared), *_service_entries(changed, baseline)]
     known = {(entry.subject, entry.reason) for entry in (*baseline.states, *baseline.problems)}
-    entries += (entry for entry in changed.states if (entry.subject, entry.reason) not in known)
+    # A budget that never allows an eviction is a problem, which says more than its state.
+    stated = known | {(entry.subject, entry.reason) for entry in changed.problems}
+    entries += (entry for entry in changed.states if (entry.subject, entry.reason) not in stated)
     explained = {entry.subject for entry in entries if entry.severity == "harm"}
     return entries + [
         problem

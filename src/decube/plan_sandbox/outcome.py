@@ -137,6 +137,7 @@ class OutcomeReader:
             return kind.group_resource not in unread and self._may_read(kind, namespace, name)
 
         known = {(entry.subject, entry.reason) for entry in outcome.problems}
+        explained = set()
         for finding in await self._plane.diagnoser.list_mistakes(may_read):
             first, *causes = (link.to_problem() for link in finding.cause_chain())
             subject = _subject_of_problem(first)
@@ -152,6 +153,14 @@ class OutcomeReader:
                     causes=list(map(_cause_of_problem, causes)),
                 )
                 (outcome.states if finding.is_suspicion else outcome.problems).append(entry)
+                if causes and not finding.is_suspicion:
+                    explained.add((subject, first.message))
+        # "cannot scale", with its cause, replaces "cannot scale: " and the controller's error.
+        outcome.problems = [
+            entry
+            for entry in outcome.problems
+            if entry.causes or (entry.subject, entry.message.partition(": ")[0]) not in explained
+        ]
 
     def _volume_states(self, nodes: list[Node]) -> Iterator[Entry]:
         for old in self._volumes:

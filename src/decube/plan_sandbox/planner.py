@@ -13,7 +13,7 @@ import asyncio
 import gc
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -57,6 +57,8 @@ class _ChangedFork(msgspec.Struct, kw_only=True):
     outcome: Outcome | None
     unknowns: list[Entry]
     losses: list[MachineLoss]
+    autoscalers: list[dict[str, Any]]
+    """As they are after the changes."""
     end_s: float
     virtual_s: float
     is_settled: bool
@@ -122,7 +124,7 @@ class _Planner:
             for entry in fork.unknowns
             if entries or (entry.subject, entry.reason) not in unknowns.entries
         }
-        self._note_assumptions(entries)
+        self._note_assumptions(entries, fork.autoscalers)
         for namespace in comparison.namespaces_with_competition(entries):
             message = "compete for nodes or quota, so others than these may get them"
             unknowns.add(new_subject(kinds.PODS, namespace), "OrderUnknown", message)
@@ -151,6 +153,9 @@ class _Planner:
             outcome=self._run(reader.read(is_complete=True)) if is_changed else None,
             unknowns=list(self._plane.unknowns.entries.values()),
             losses=[],
+            autoscalers=[
+                {**item} for item in self._plane.objects(kinds.HORIZONTAL_POD_AUTOSCALERS)
+            ],
             end_s=self._time(),
             virtual_s=self._tracker.last_write_s - start_s if is_changed else 0,
             is_settled=is_settled,
@@ -192,7 +197,7 @@ class _Planner:
         outcome = self._run(reader.read(is_complete=False))
         return MachineLoss(node=node, entries=comparison.entries_of_loss(outcome, baseline))
 
-    def _note_assumptions(self, entries: list[Entry]) -> None:
+    def _note_assumptions(self, entries: list[Entry], autoscalers: list[dict[str, Any]]) -> None:
         unknowns, workloads = self._plane.unknowns, set()
         for entry in entries:
             if entry.pod_counts.keys() & {"start", "replace", "move"}:
@@ -201,8 +206,11 @@ class _Planner:
                 unknowns.add(pods, "ReadinessAssumed", message)
             if entry.pod_counts:
                 workloads.add((entry.subject.kind, entry.subject.namespace, entry.subject.name))
-        for autoscaler in self._plane.objects(kinds.HORIZONTAL_POD_AUTOSCALERS):
+        for autoscaler in autoscalers:
             target = autoscaler["spec"]["scaleTargetRef"]
             if (target["kind"], namespace_of(autoscaler), target["name"]) in workloads:
                 subject = subject_of(kinds.HORIZONTAL_POD_AUTOSCALERS, autoscaler)
-                unknowns.add(subject, "LoadUnknown", "may choose other replicas under real load")
+                spec = autoscaler["spec"]
+                bounds = f"between {spec.get('minReplicas', 1)} and {spec['maxReplicas']}"
+                message = f"keeps the replicas {bounds}, and may choose others under real load"
+                unknowns.add(subject, "LoadUnknown", message)

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-SAFE, HARM, DENIED = 40, 41, 11
+SAFE, HARM, DENIED, INVALID, NOT_FOUND = 40, 41, 11, 2, 3
 ROUTE = "/decube/v1/change-plans"
 MANIFEST = "{apiVersion: v1, kind: Secret, metadata: {name: key}, stringData: {password: %s}}"
 
@@ -162,3 +162,53 @@ def test_the_options_of_a_command_apply_to_its_plan(server: Orchestrator, cli: I
     assert "does not work with --undo" in cli("drain", "simulated-0", "--plan", "--undo").stderr
     assert "No change" in cli("delete", "pod/absent", "--plan", "--ignore-not-found").stderr
     assert "SchedulingDisabled" not in server.kubectl("get", "nodes")
+
+
+@pytest.mark.parametrize(
+    ("words", "code", "error"),
+    [
+        ("plan --drain absent", NOT_FOUND, 'nodes "absent" not found'),
+        ("plan --lose absent", NOT_FOUND, "decube get nodes"),
+        ("plan --add-machines 1 --like absent", NOT_FOUND, 'nodes "absent" not found'),
+        ("plan --scale deploy/absent=1 -n shop", NOT_FOUND, "decube get deployments -n shop"),
+        ("delete pvc/absent --plan", NOT_FOUND, '"absent" not found'),
+        ("plan --add-machines 1 --memory 8GB", INVALID, "like 32Gi"),
+        ("plan --add-machines 1 --memory 32", INVALID, "like 32Gi"),
+        ("plan --add-machines 1 --cpu=-1", INVALID, "like 8"),
+    ],
+)
+def test_a_wrong_argument_is_an_error_and_no_verdict(
+    cli: InnerCli, words: str, code: int, error: str
+) -> None:
+    """A misspelt name or size was reported as harm."""
+    done = cli(*words.split())
+    assert (done.returncode, done.stdout) == (code, ""), done
+    assert error in done.stderr
+
+
+def test_a_rejected_manifest_is_shown_although_its_scaling_finds_nothing(cli: InnerCli) -> None:
+    done = cli("plan", "-f", "-", "--scale", "deploy/new=2", typed=deployment("new", -1, "1"))
+    assert done.returncode == HARM, done
+    assert "spec.replicas" in done.stdout
+
+
+def test_each_mistake_is_one_warning_and_the_last_line_counts_them(cli: InnerCli) -> None:
+    """Both were printed twice, and the last line only said that the change was safe."""
+    spec = {"maxUnavailable": 0, "selector": {"matchLabels": {"app": "payroll"}}}
+    budget = manifest("policy/v1", "PodDisruptionBudget", "keep", spec=spec)
+    target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "absent"}
+    spec = {"scaleTargetRef": target, "maxReplicas": 2}
+    scaler = manifest("autoscaling/v2", "HorizontalPodAutoscaler", "web", spec=spec)
+    shown = cli("plan", "-f", "-", typed=f"{json.dumps(budget)}\n---\n{json.dumps(scaler)}").stdout
+    assert (shown.count("allows no "), shown.count("cannot scale")) == (1, 1), shown
+    assert "deployment/absent does not exist" in shown
+    assert shown.endswith("A safe change, with 2 warnings.\n")
+
+
+def test_a_plan_names_the_bounds_of_an_autoscaler_that_undoes_a_scaling(cli: InnerCli) -> None:
+    """Nothing explained why fewer pods started than the scaling asked for."""
+    target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "payroll"}
+    spec = {"scaleTargetRef": target, "maxReplicas": 3}
+    scaler = json.dumps(manifest("autoscaling/v2", "HorizontalPodAutoscaler", "web", spec=spec))
+    shown = cli("plan", "-f", "-", "--scale", "deploy/payroll=5", typed=scaler).stdout
+    assert "keeps the replicas between 1 and 3" in shown

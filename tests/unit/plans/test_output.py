@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from decube.cli.orchestrator.plans.output import markdown_lines, terminal_lines
-from decube.plans.types import Entry, Report, Subject
+from decube.plans.types import Entry, PodChange, Report, Subject
 
 
 def report(message: str, count: int = 1) -> Report:
@@ -29,3 +31,11 @@ def test_a_terminal_gets_no_control_characters() -> None:
     lines = list(terminal_lines(report("\x1b[2J"), is_wide=False))
     assert "\x1b" not in "".join(lines)
     assert lines[-1] == "Harm to pod/web."
+
+
+def test_a_pod_moves_from_one_node_to_another() -> None:
+    """It was said to "move from one on two"."""
+    pod = PodChange(action="move", name="web", from_node="one", to_node="two")
+    entry = replace(report("moves").entries[0], pods=[pod])
+    lines = list(terminal_lines(Report(verdict="harm", entries=[entry]), is_wide=True))
+    assert lines[1].endswith("pod/web: move from one to two")

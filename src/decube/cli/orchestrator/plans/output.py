@@ -78,6 +78,9 @@ def _code_block(lines: Sequence[_Line]) -> Iterator[str]:
 def _headline(report: Report) -> str:
     if report.verdict == "no-change" and report.losses:
         return "No application goes down with one machine"
+    warnings = sum(entry.severity == "warning" for entry in report.entries)
+    if report.verdict == "safe" and warnings:
+        return f"A safe change, with {count_of(warnings, 'warning')}"
     return {"no-change": "No change", "safe": "A safe change", "harm": "Harm"}[report.verdict]
 
 
@@ -152,7 +155,8 @@ def _without_implied(entries: Sequence[Entry]) -> list[Entry]:
 
 def _describe_pod(pod: PodChange) -> str:
     origin = f" from {pod.from_node}" if pod.from_node else ""
-    return f"pod/{pod.name}: {pod.action}{origin}" + (f" on {pod.to_node}" if pod.to_node else "")
+    target = f" {'to' if origin else 'on'} {pod.to_node}" if pod.to_node else ""
+    return f"pod/{pod.name}: {pod.action}{origin}{target}"
 
 
 def _describe_capacity(capacity: ResourceCapacity) -> str:
