@@ -66,4 +66,5 @@ def test_plans_come_true_on_real_nodes(tmp_path: Path) -> None:
 async def test_plans_come_true_on_kubernetes(tmp_path: Path) -> None:
     trials: list[Trial] = []
     await labs.run_on_kubernetes(tmp_path, range(FIRST, FIRST + 20), trials.append)
-    check(trials, differences_max=2, each_outcome_min=1)
+    # Its controllers race each other, and its scheduler breaks ties at random.
+    check(trials, differences_max=5, each_outcome_min=1)

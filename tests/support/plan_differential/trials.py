@@ -113,7 +113,8 @@ class TrialRunner:
             await self._make(change)
         await self._wait_until_rest()
         if observer.effects() != planned:
-            await observer.wait_until_rest(_PATIENCE_S)
+            await asyncio.sleep(_PATIENCE_S)
+            await self._wait_until_rest()
         trial = Trial(
             case=case,
             report=report,
