@@ -8,12 +8,16 @@ from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.kube.conditions import find_condition
 from decube.kube.kinds import NODES, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, STORAGE_CLASSES
 from decube.kube.local_volumes import is_local_path_volume, node_name_of_local_volume
-from decube.kube.metadata import annotations_of
+from decube.kube.metadata import annotations_of, labels_of, name_of
+from decube.kube.node_affinity import RequiredNodeAffinityMatcher
+from decube.kube.nodes import ready_condition_status
+from decube.kube.resource_lists import parse_resources, pod_requests, resource_list_to_integers
+from decube.kube.taints import taints_of, untolerated_blocking_taints
 from decube.kube.volumes import SELECTED_NODE, storage_class_of
 
 if TYPE_CHECKING:
     from decube.apiserver.diagnosis.view import UserScopedLister
-    from decube.kube.api import Node, PersistentVolumeClaim
+    from decube.kube.api import Node, PersistentVolumeClaim, Pod
 
 _RECOVERS: Final = "brings back the last backup on another node"
 _NODE_FAILURES: Final = ("Pressure", "Degraded", "Unavailable", "OrphanedVolumes")
@@ -45,6 +49,32 @@ def diagnose_node(view: UserScopedLister, node: Node) -> Finding | None:
     message = "; ".join(f"has {item['type']}: {item.get('message', '')}" for item in failures)
     since = failures[0].get("lastTransitionTime") or ""
     return Finding(subject, failures[0]["type"], message, step, "warning", since)
+
+
+def lost_nodes_for_pod(view: UserScopedLister, pod: Pod) -> list[str]:
+    """Return the lost nodes whose labels, own taints and size suit a pod; [] if that is secret."""
+    lost = view.memoize(_lost_nodes)
+    return [name_of(node) for node in lost if _could_run(node, pod)]
+
+
+def _lost_nodes(view: UserScopedLister) -> list[Node]:
+    nodes = view.list_if_allowed(NODES, "") if view.may_read(NODES, "", "") else []
+    uncordoned = (node for node in nodes if not node.get("spec", {}).get("unschedulable"))
+    return [node for node in uncordoned if ready_condition_status(node) == "Unknown"]
+
+
+def _could_run(node: Node, pod: Pod) -> bool:
+    spec = pod["spec"]
+    taints = [
+        taint for taint in taints_of(node) if not taint["key"].startswith("node.kubernetes.io/")
+    ]
+    size = resource_list_to_integers(parse_resources(node["status"].get("allocatable")))
+    requests = resource_list_to_integers(pod_requests(spec))
+    return (
+        RequiredNodeAffinityMatcher(spec).matches(name_of(node), labels_of(node))
+        and not untolerated_blocking_taints(taints, spec.get("tolerations", ()))
+        and all(amount <= size.get(name, 0) for name, amount in requests.items())
+    )
 
 
 def diagnose_pvc(view: UserScopedLister, claim: PersistentVolumeClaim) -> Finding | None:

@@ -6,9 +6,15 @@ from dataclasses import replace
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from decube.apiserver.diagnosis.cluster import diagnose_node, diagnose_node_of_pvc, diagnose_pvc
+from decube.apiserver.diagnosis.cluster import (
+    diagnose_node,
+    diagnose_node_of_pvc,
+    diagnose_pvc,
+    lost_nodes_for_pod,
+)
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.images.references import REGISTRY
+from decube.kit.text import join_abbreviated
 from decube.kube import kinds, pods
 from decube.kube.conditions import find_condition
 from decube.kube.metadata import controller_of, is_terminating, labels_of, namespace_of
@@ -23,6 +29,7 @@ if TYPE_CHECKING:
 _STARTING: Final = ("", "ContainerCreating", "PodInitializing", "RestartingAllContainers")
 _CANDIDATES_MAX: Final = 100
 """Bounds the work for an owner of thousands of starting pods."""
+_NODE_NAMES_MAX: Final = 3
 _CRASHES_MIN: Final = 2
 _RECOVERY_S: Final = 10
 """A container that has crashed repeatedly counts as recovered after it has run this long."""
@@ -172,6 +179,8 @@ def _diagnose_unscheduled_pod(view: UserScopedLister, pod: Pod) -> Finding | Non
     is_daemon = (owner := controller_of(pod)) and owner["kind"] == kinds.DAEMON_SETS.kind
     if is_daemon and "Insufficient" in detail and (node := pods.pinned_node_name(pod)):
         step = f"lower its requests, or move other pods away; see `decube describe node/{node}`"
+    if "taint" in detail and "volume" not in detail.lower():
+        step = _with_lost_nodes(step, lost_nodes_for_pod(view, pod))
     since = condition.get("lastTransitionTime") or ""
     finding = Finding(subject, "Unschedulable", f"cannot be scheduled: {detail}", step, since=since)
     if "volume" not in detail.lower():
@@ -180,6 +189,16 @@ def _diagnose_unscheduled_pod(view: UserScopedLister, pod: Pod) -> Finding | Non
     are_claims_healthy = not finding.cause and not finding.stopped
     is_provisioning = "unbound" in detail and are_claims_healthy and view.is_recently_created(pod)
     return None if is_provisioning else finding
+
+
+def _with_lost_nodes(step: str, lost: list[str]) -> str:
+    """Name lost nodes first. The scheduler counts them only as nodes with a taint."""
+    if not lost:
+        return step
+    names = join_abbreviated(lost, _NODE_NAMES_MAX)
+    nodes = f"nodes {names}, which have" if lost[1:] else f"node {names}, which has"
+    command = f"`decube why node/{lost[0]}`"
+    return f"bring back the {nodes} stopped reporting (see {command}). Otherwise, {step}"
 
 
 def _diagnose_pod_pvcs(view: UserScopedLister, pod: Pod) -> Iterator[Finding]:

@@ -76,6 +76,27 @@ async def test_the_affinity_of_a_volume_is_not_blamed_on_its_pod() -> None:
     await check([(kind, pending)], message, "decube describe pv")
 
 
+async def test_a_pod_without_room_names_the_lost_node_that_could_take_it() -> None:
+    """The only advice was to lower its requests, or to add a node."""
+    message = "0/2 nodes are available: 1 Insufficient cpu, 1 node(s) had untolerated taint(s)"
+    kind, pending = pod("a", phase="Pending", **condition("PodScheduled", "False", message))
+    del pending["spec"]["nodeName"]
+    lost = node(condition("Ready", "Unknown"))
+    lost[1]["status"]["allocatable"] = {"cpu": "2"}
+
+    async def next_step(*, may_read_nodes: bool = True) -> str:
+        async with evaluator_of([(kind, pending), lost]) as evaluator:
+            found = await evaluator.diagnose(
+                kind, "default", "a", lambda read, *_: may_read_nodes or read is not kinds.NODES
+            )
+        return found.next_step
+
+    assert (await next_step()).startswith("bring back the node one, which has stopped reporting")
+    assert (await next_step(may_read_nodes=False)).startswith("lower its requests")
+    pending["spec"]["containers"] = [{"name": "main", "resources": {"requests": {"cpu": "3"}}}]
+    assert (await next_step()).startswith("lower its requests")
+
+
 async def test_nodes_that_are_down_or_under_pressure() -> None:
     ready = condition("Ready", "True")
     await check([node(condition("Ready", "False", "no runtime"))], "is not ready: no runtime")
