@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
+from decube.apiserver.diagnosis.mistakes.roles import find_rule_meant_for
 from decube.apiserver.diagnosis.mistakes.templates import (
     check_registry_logins,
     find_missing,
@@ -69,17 +70,37 @@ def _check_permissions(
         scope = f" -n {denied.namespace}" if denied.namespace else ""
         user = f"system:serviceaccount:{account.namespace}:{account.name}"
         step = f"bind a role that allows it; see `kubectl auth can-i --list --as {user}{scope}`"
+        wrong_rule = next(_rules_meant_for(view, account, denied), None)
         yield Finding(
             account,
             "RequestDenied",
             f"was denied a request: it {denied}",
             step,
             "warning",
-            cause=broken.pop(0) if broken else None,
+            cause=wrong_rule or (broken.pop(0) if broken else None),
         )
     for cause in broken:
         finding = mistake(account, "has a binding without effect", cause)
         yield replace(finding, is_suspicion=cause.is_suspicion)
+
+
+def _rules_meant_for(
+    view: UserScopedLister, account: DiagnosedObjectRef, denied: DeniedRequest
+) -> Iterator[Finding]:
+    """Yield the mistakes in an account's roles without which they would allow a request."""
+    for scope in dict.fromkeys((denied.namespace, "")):
+        for _, binding in view.memoize(_bindings_by_account_name, scope).get(account.name, ()):
+            if account in _accounts_of(binding) and (
+                finding := find_rule_meant_for(view, _role_of(binding), denied)
+            ):
+                yield finding
+
+
+def _role_of(binding: api.RoleBinding) -> DiagnosedObjectRef:
+    role = binding["roleRef"]
+    if role["kind"] == kinds.ROLES.kind:
+        return DiagnosedObjectRef(kinds.ROLES, namespace_of(binding), role["name"])
+    return DiagnosedObjectRef(kinds.CLUSTER_ROLES, "", role["name"])
 
 
 def _last_denied_request(
@@ -153,11 +174,7 @@ def _accounts_of(binding: api.RoleBinding) -> Iterator[DiagnosedObjectRef]:
 def _find_missing_role(
     view: UserScopedLister, subject: DiagnosedObjectRef, binding: api.RoleBinding
 ) -> Finding | None:
-    role = binding["roleRef"]
-    if role["kind"] == kinds.ROLES.kind:
-        cause = find_missing(view, kinds.ROLES, subject.namespace, role["name"])
-    else:
-        cause = find_missing(view, kinds.CLUSTER_ROLES, "", role["name"])
+    cause = find_missing(view, *_role_of(binding))
     if cause is None:
         return None
     if cause.reason.endswith("NotFound"):

@@ -19,6 +19,7 @@ from decube.apiserver.diagnosis.mistakes import (
     containers,
     policies,
     references,
+    roles,
     templates,
 )
 from decube.apiserver.diagnosis.mistakes.templates import Template
@@ -138,19 +139,19 @@ CHECKS: Final[Mapping[ResourceKind, tuple[_Check, ...]]] = {
     kinds.VALIDATING_WEBHOOK_CONFIGURATIONS: (_check_webhooks,),
     kinds.NETWORK_POLICIES: (policies.check_network_policy,),
     kinds.SERVICE_ACCOUNTS: (accounts.check_service_account,),
+    kinds.ROLES: (roles.check_role,),
+    kinds.CLUSTER_ROLES: (roles.check_role,),
     kinds.ROLE_BINDINGS: (accounts.check_binding,),
     kinds.CLUSTER_ROLE_BINDINGS: (accounts.check_binding,),
 }
 CHECKED_KINDS: Final[tuple[ResourceKind, ...]] = (
     *CHECKS,
-    kinds.CLUSTER_ROLES,
     kinds.ENDPOINT_SLICES,
     kinds.INGRESS_CLASSES,
     kinds.LIMIT_RANGES,
     kinds.NAMESPACES,
     kinds.PRIORITY_CLASSES,
     kinds.RESOURCE_QUOTAS,
-    kinds.ROLES,
     kinds.RUNTIME_CLASSES,
 )
 """What the checks read besides the kinds of the rules."""
