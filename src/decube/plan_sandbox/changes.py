@@ -19,6 +19,7 @@ from decube.kube.errors import StatusError, bad_request, ignore_status, not_foun
 from decube.kube.metadata import annotations_of, key_of, uid_of
 from decube.kube.pods import MIRROR_ANNOTATION
 from decube.model.https import ISSUER_KEY
+from decube.plan_sandbox.advice import ManifestAdvice
 from decube.plan_sandbox.machines import new_nodes
 from decube.plan_sandbox.subjects import new_subject
 from decube.plan_sandbox.volume_moves import move_volume
@@ -75,6 +76,7 @@ class ChangeMaker:
             extra=tuple(identity.extra.items()),
             method="internal",
         )
+        self._advice = ManifestAdvice(plane)
         self._index = 0
         self._subject = new_subject(kinds.NODES)
 
@@ -94,8 +96,13 @@ class ChangeMaker:
             try:
                 await self._make(change)
             except StatusError as error:
-                self._record("rejected", "harm", error.reason, f"is rejected: {error.message}")
+                is_summed_up = isinstance(change, Apply) and self._advice.note_missing_namespace(
+                    self._subject, error, self._index
+                )
+                if not is_summed_up:
+                    self._record("rejected", "harm", error.reason, f"is rejected: {error.message}")
             await asyncio.sleep(_BETWEEN_CHANGES_S)
+        self.entries += self._advice.entries()
 
     async def _wait_until_settled(self) -> None:
         end_s = self._plane.clock.monotonic_s() + _SETTLE_S_MAX
@@ -165,6 +172,7 @@ class ChangeMaker:
             manifest = self._without_unknown_fields(kind, manifest)
         await plane.caches.wait_until_synced(kind)
         old = plane.get(kind, namespace, name)
+        self._advice.note_replicas(self._subject, old, change)
         send = self._send_update if isinstance(change, Update) else self._send_apply
         await send(kind, (namespace, name), manifest, options)
         new = plane.get(kind, namespace, name)

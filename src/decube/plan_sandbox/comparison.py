@@ -28,6 +28,9 @@ def new_entries(changed: Outcome, baseline: Outcome) -> list[Entry]:
     stated = known | {(entry.subject, entry.reason) for entry in changed.problems}
     entries += (entry for entry in changed.states if (entry.subject, entry.reason) not in stated)
     explained = {entry.subject for entry in entries if entry.severity == "harm"}
+    # What was only a suspicion is news once it is a problem.
+    known = {(entry.subject, entry.reason) for entry in baseline.problems}
+    known |= {(item.subject, item.reason) for item in baseline.states if item.category != "problem"}
     return entries + [
         problem
         for problem in changed.problems

@@ -31,6 +31,13 @@ if TYPE_CHECKING:
 
 _EXPLANATIONS_MAX: Final = 300
 _RESOURCES: Final = ("cpu", "memory", "pods")
+_ROUTE_KINDS: Final = (
+    "Service",
+    "Ingress",
+    "MutatingWebhookConfiguration",
+    "ValidatingWebhookConfiguration",
+)
+"""They pass on requests, which fail although no pod does."""
 
 
 class Capacity(msgspec.Struct):
@@ -48,6 +55,11 @@ class Outcome(msgspec.Struct, kw_only=True):
     services: list[tuple[Subject, Availability]]
     states: list[Entry]
     problems: list[Entry] = []
+    mistakes: set[tuple[Subject, str]] = set()
+    """The subjects and reasons of the checks' findings that are no mere suspicions."""
+    failing_routes: set[Subject] = set()
+    """The Services, Ingresses and webhooks in which a rule finds a problem."""
+    certain_route_failures: set[tuple[Subject, str]] = set()
     capacity: dict[str, Capacity] = {}
 
 
@@ -82,7 +94,9 @@ class OutcomeReader:
             elif workload.missing:
                 workload.causes = await self._explain(workload.subject)
         if is_complete:
-            outcome.problems = await self._problems({workload.subject for workload in touched})
+            problems = await plane.diagnoser.list_problems(self._may_read)
+            outcome.problems = await self._problems(problems, {item.subject for item in touched})
+            _add_route_failures(outcome, problems)
             await self._add_mistakes(outcome)
             outcome.capacity = self._capacity(nodes)
         return outcome
@@ -107,8 +121,7 @@ class OutcomeReader:
             return []
         return list(map(_cause_of_problem, found.causes or found.pending))
 
-    async def _problems(self, touched: Collection[Subject]) -> list[Entry]:
-        problems = await self._plane.diagnoser.list_problems(self._may_read)
+    async def _problems(self, problems: list[Problem], touched: Collection[Subject]) -> list[Entry]:
         entries = []
         for problem in sorted(
             problems, key=lambda found: _subject_of_problem(found) not in touched
@@ -125,6 +138,7 @@ class OutcomeReader:
                 reason=problem.reason,
                 message=message,
                 causes=(await self._explain(subject))[1:] if message != problem.message else [],
+                next_step=problem.next_step if message == problem.message else "",
             )
             entries.append(entry)
         return entries
@@ -141,6 +155,8 @@ class OutcomeReader:
         for finding in await self._plane.diagnoser.list_mistakes(may_read):
             first, *causes = (link.to_problem() for link in finding.cause_chain())
             subject = _subject_of_problem(first)
+            if not finding.is_suspicion and first.reason != "NoDisruptionAllowed":
+                outcome.mistakes.add((subject, first.reason))
             # Budgets without room are among the states.
             if first.reason != "NoDisruptionAllowed" and (subject, first.reason) not in known:
                 known.add((subject, first.reason))
@@ -151,6 +167,7 @@ class OutcomeReader:
                     reason=first.reason,
                     message=first.message,
                     causes=list(map(_cause_of_problem, causes)),
+                    next_step=first.next_step,
                 )
                 (outcome.states if finding.is_suspicion else outcome.problems).append(entry)
                 if causes and not finding.is_suspicion:
@@ -216,6 +233,7 @@ class OutcomeReader:
                     severity="warning",
                     reason="NoDisruptionAllowed",
                     message="allows no disruption, so it blocks drains",
+                    next_step="relax it, add a replica, or repair the pods that are not ready",
                 )
         for quota in sorted(self._tracker.exceeded_quotas, key=str):
             yield Entry(
@@ -224,6 +242,7 @@ class OutcomeReader:
                 severity="warning",
                 reason="QuotaExceeded",
                 message="rejects objects that controllers create",
+                next_step="lower the requests, or raise the quota",
             )
 
     def _capacity(self, nodes: list[Node]) -> dict[str, Capacity]:
@@ -247,6 +266,17 @@ class OutcomeReader:
 def _requests(spec_json: bytes) -> dict[str, int]:
     spec: Any = msgspec.json.decode(spec_json)
     return resource_list_to_integers(pod_requests(spec)) | {"pods": 1}
+
+
+def _add_route_failures(outcome: Outcome, problems: list[Problem]) -> None:
+    routes = [item for item in problems if item.kind in _ROUTE_KINDS and item.severity == "error"]
+    doubtful = [item for item in problems if item.reason == "WrongTargetPort"]
+    # An Ingress has an error even if the problem of its Service is only a warning.
+    guesses = {item.subject for item in doubtful if item.severity != "error"}
+    outcome.failing_routes = set(map(_subject_of_problem, (*routes, *doubtful)))
+    outcome.certain_route_failures = {
+        (_subject_of_problem(item), item.reason) for item in routes if item.cause not in guesses
+    }
 
 
 def _is_caused_by_sandbox(problem: Problem) -> bool:

@@ -24,6 +24,7 @@ from decube.kube import kinds
 from decube.kube.metadata import name_of, namespace_of
 from decube.kube.nodes import ready_condition_status
 from decube.plan_sandbox import comparison
+from decube.plan_sandbox.breakage import BreakageJudge
 from decube.plan_sandbox.changes import ChangeMaker
 from decube.plan_sandbox.control_plane import ControlPlane
 from decube.plan_sandbox.forks import run_in_fork
@@ -118,7 +119,8 @@ class _Planner:
         self._plane.raise_if_task_failed()
         baseline = self._run(reader.read(is_complete=True))
         changed = fork.outcome or baseline
-        entries = [*fork.results, *comparison.new_entries(changed, baseline)]
+        judge = BreakageJudge(self._plane, changed, baseline).judge
+        entries = [*fork.results, *map(judge, comparison.new_entries(changed, baseline))]
         unknowns.entries = {
             (entry.subject, entry.reason): entry
             for entry in fork.unknowns

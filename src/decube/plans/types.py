@@ -210,6 +210,8 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     reason: str
     message: str
     causes: list[Cause] = []
+    next_step: str = ""
+    """What to do, unless one of `causes` says so."""
     pods: list[PodChange] = []
     """The first 100, for readers who may list pods in the subject's namespace."""
     pod_counts: dict[PodAction, int] = {}

@@ -135,7 +135,8 @@ class _Formatter:
             text = f"{name:{width}}  {entry.message}" if name else entry.message
             lines.append(_Line(text, entry.severity))
             details = [f"because {self._name(c.subject)} {c.message}" for c in entry.causes]
-            if has_steps and entry.causes and (step := entry.causes[-1].next_step):
+            steps = (*(cause.next_step for cause in reversed(entry.causes)), entry.next_step)
+            if has_steps and (step := next(filter(None, steps), "")):
                 details.append(f"next step: {step}")
             details += map(_describe_pod, entry.pods if self._is_wide else ())
             lines += [_Line(" " * (width + 4) + detail) for detail in details]
