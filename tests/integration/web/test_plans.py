@@ -83,3 +83,13 @@ def test_a_plan_that_fails_does_not_block_a_deletion(server: Orchestrator, page:
     plan_with(page, "There is no plan")
     press(page, "Delete")
     page.get_by_text("It was deleted.").wait_for()
+
+
+def test_the_heading_counts_warnings(server: Orchestrator, page: Page) -> None:
+    server.kubectl("create", "serviceaccount", "proxy", "-n", "kube-system")
+    account = "--serviceaccount=kube-system:proxy"
+    server.kubectl("create", "clusterrolebinding", "proxy", "--clusterrole=view", account)
+    go(page, "core/serviceaccounts/kube-system/proxy")
+    press(page, "Delete…")
+    assert "next step: " in plan_with(page, "Plan: a safe change, with 1 warning").inner_text()
+    press(page, "Cancel")

@@ -27,7 +27,9 @@ export function Consequences({ change }) {
 /** @param {{report: any}} props */
 function Report({ report: { verdict, entries, unknowns } }) {
   const isHarm = (entry) => Number(entry.severity === "harm");
-  return html`<h3 class=${verdict === "harm" ? "bad" : ""}>Plan: ${VERDICTS[verdict]}</h3>
+  const count = verdict === "safe" ? entries.filter((e) => e.severity === "warning").length : 0;
+  const warnings = count > 0 ? `, with ${count} ${count === 1 ? "warning" : "warnings"}` : "";
+  return html`<h3 class=${verdict === "harm" ? "bad" : ""}>Plan: ${VERDICTS[verdict]}${warnings}</h3>
     <${Entries} entries=${entries.toSorted((a, b) => isHarm(b) - isHarm(a))} />
     ${
       unknowns.length > 0 &&
@@ -40,11 +42,17 @@ function Report({ report: { verdict, entries, unknowns } }) {
 function Entries({ entries }) {
   const more = entries.length - ENTRIES_MAX;
   return html`<ul>${entries.slice(0, ENTRIES_MAX).map(
-    ({ subject, severity, message, causes = [] }, index) => html`<li key=${index}>
+    ({ subject, severity, message, causes = [], next_step: step }, index) => html`<li key=${index}>
       <strong class=${TONES[severity]}>${nameOf(subject)}</strong> ${message}
       ${causes.map((cause) => html`<p class="soft">because ${nameOf(cause.subject)} ${cause.message}</p>`)}
+      <${NextStep} step=${causes.findLast((cause) => cause.next_step)?.next_step ?? step} />
     </li>`,
   )}${more > 0 && html`<li>and ${more} more</li>`}</ul>`;
+}
+
+/** @param {{step?: string}} props */
+function NextStep({ step }) {
+  return step ? html`<p class="soft">next step: ${step}</p>` : null;
 }
 
 function nameOf({ kind, resource, namespace, name }) {
