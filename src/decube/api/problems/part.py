@@ -25,7 +25,10 @@ class ProblemsPart(Part):
     ) -> None:
         """`own` are the sources of the server itself, whose problems come first."""
         sources = [*own, *(source for part in parts for source in part.problem_sources())]
-        self._service = Problems(sources, guard, SystemClock(), AlwaysOnGuard(guard))
+        # That guard makes the server store built-in roles, but a migration needs an empty store.
+        needs_roles = any(getattr(source, "needs_roles", False) for source in sources)
+        always_on = AlwaysOnGuard(guard) if needs_roles else None
+        self._service = Problems(sources, guard, SystemClock(), always_on)
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:
         """Return the routes that list and watch problems."""
