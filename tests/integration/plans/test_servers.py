@@ -30,9 +30,10 @@ def test_a_client_that_leaves_ends_its_sandbox(tmp_path: Path) -> None:
         with Cli({"DECUBE_ADDRESS": server.rest_address}).start("plan", "--survive", "1") as client:
             wait_until(lambda: children_of(pid), "the sandbox has started")
             (sandbox,) = children_of(pid)
-            os.kill(sandbox, signal.SIGSTOP)  # so that it cannot end by itself
             score = Path(f"/proc/{sandbox}/oom_score_adj")
             wait_until(lambda: score.read_text() == "1000\n", "it is the first victim")
+            # So that it cannot end by itself. Before its exec, that would stop the server too.
+            os.kill(sandbox, signal.SIGSTOP)
             client.kill()
         wait_until(lambda: not children_of(pid), "the sandbox has ended")
         abandoned = 'decube_change_plans_total{result="abandoned"} 1'

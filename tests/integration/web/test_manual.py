@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 FIRST_RESULTS = {
     "tls": "tls",
-    "backup": "backup",
+    "backup": "(backup|application-backups)",
     "install": "install",
     "ingress": "addons",
     "glosary": "glossary",  # only the theme's search tolerates typos
