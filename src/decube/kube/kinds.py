@@ -183,6 +183,8 @@ CUSTOM_RESOURCE_DEFINITIONS: Final[ResourceKind[api.CustomResourceDefinition]] =
 )
 DAEMON_SETS: Final[ResourceKind[api.DaemonSet]] = built_in_kind("apps/v1", "DaemonSet")
 DEPLOYMENTS: Final[ResourceKind[api.Deployment]] = built_in_kind("apps/v1", "Deployment")
+DEVICE_CLASSES: Final[ResourceKind] = built_in_kind("resource.k8s.io/v1", "DeviceClass")
+DEVICE_TAINT_RULES: Final[ResourceKind] = built_in_kind("resource.k8s.io/v1", "DeviceTaintRule")
 ENDPOINTS: Final[ResourceKind[api.Endpoints]] = built_in_kind("v1", "Endpoints")
 ENDPOINT_SLICES: Final[ResourceKind[api.EndpointSlice]] = built_in_kind(
     "discovery.k8s.io/v1", "EndpointSlice"
@@ -242,6 +244,10 @@ REPLICATION_CONTROLLERS: Final[ResourceKind[api.ReplicationController]] = built_
 )
 REPLICA_SETS: Final[ResourceKind[api.ReplicaSet]] = built_in_kind("apps/v1", "ReplicaSet")
 RESOURCE_CLAIMS: Final[ResourceKind] = built_in_kind("resource.k8s.io/v1", "ResourceClaim")
+RESOURCE_CLAIM_TEMPLATES: Final[ResourceKind] = built_in_kind(
+    "resource.k8s.io/v1", "ResourceClaimTemplate"
+)
+RESOURCE_SLICES: Final[ResourceKind] = built_in_kind("resource.k8s.io/v1", "ResourceSlice")
 RESOURCE_QUOTAS: Final[ResourceKind[api.ResourceQuota]] = built_in_kind("v1", "ResourceQuota")
 ROLES: Final[ResourceKind[api.Role]] = built_in_kind("rbac.authorization.k8s.io/v1", "Role")
 ROLE_BINDINGS: Final[ResourceKind[api.RoleBinding]] = built_in_kind(

@@ -1,8 +1,8 @@
 """The part of validation that needs CEL: evaluates CRD rules, and compiles new expressions.
 
 Custom resources are checked against `x-kubernetes-validations`. The expressions in CRDs, admission
-policies and webhook configurations must compile. This runs after the strategy's validation, because
-it may need a worker thread. The CEL package is imported on first use.
+policies, webhook configurations and device selectors must compile. This runs after the strategy's
+validation, because it may need a worker thread. The CEL package is imported on first use.
 """
 # ruff: noqa: PLC0415
 
@@ -17,6 +17,7 @@ from decube.kit.offload import LARGE, offload
 from decube.kube.errors import invalid
 from decube.kube.field_errors import FieldErrorList
 from decube.kube.kinds import ADMISSION_GROUP, CUSTOM_RESOURCE_DEFINITIONS
+from decube.kube.resource_claims import RESOURCE_GROUP, device_requests_of
 from decube.kube.schema.decoder import UnknownFieldCollector
 from decube.kube.schema.values import JsonUnmarshalError
 from decube.registry.custom.compiled_schema import get_compiled_schema
@@ -54,6 +55,8 @@ async def validate_cel_and_raise_errors(
             errors += await _validate_with_ratcheting(_find_crd_cel_rule_errors, attributes)
     elif kind.group == ADMISSION_GROUP and attributes.options.subresource != "status":
         errors += await _validate_with_ratcheting(_find_policy_or_webhook_cel_errors, attributes)
+    elif kind.group == RESOURCE_GROUP and (old is None or old["spec"] != new["spec"]):
+        errors += await _validate_with_ratcheting(_find_device_selector_errors, attributes)
     if errors:
         raise invalid(kind, new["metadata"].get("name", ""), errors)
 
@@ -152,6 +155,27 @@ def _crd_schemas_with_cel_rules(crd: Object) -> dict[str, StructuralSchema]:
         for path, source in by_path.items()
         if (schema := StructuralSchema(source)).has_cel_rules
     }
+
+
+async def _find_device_selector_errors(item: Object) -> FieldErrorList:
+    spec, path = item["spec"], "spec"
+    if item["kind"] == "ResourceClaimTemplate":
+        spec, path = spec["spec"], "spec.spec"
+    owners = {path: spec}
+    if item["kind"].startswith("ResourceClaim"):
+        owners = {f"{path}.devices.{at}": request for at, request in device_requests_of(spec)}
+    expressions = [
+        (f"{at}.selectors[{index}].cel.expression", selector["cel"].get("expression", ""))
+        for at, owner in owners.items()
+        for index, selector in enumerate(owner.get("selectors") or ())
+        if "cel" in selector
+    ]
+    if not expressions:
+        return FieldErrorList()
+    from decube.kube.cel.execution import run_with_cpu_budget
+    from decube.kube.cel.kubernetes.devices import find_device_selector_errors
+
+    return await run_with_cpu_budget(partial(find_device_selector_errors, expressions))
 
 
 async def _find_policy_or_webhook_cel_errors(item: Object) -> FieldErrorList:

@@ -22,7 +22,7 @@ DeCube follows a newer release than the real server:
 - '^CustomResourceDefinition: apply: \.warning: real \[\], ours .*unrecognized format \W+cidr'  # on a list
 - '^warnings: (ResourceQuota|ValidatingWebhookConfiguration) \d+: \.warning: real \[\]'
 - '^warnings: Service \d+: \.warning: .*ours .*(PreferClose|externalIPs is deprecated)'
-These kinds have no effect, and are only validated against their schema:
+Some limits and messages of these kinds differ, and 1.34 drops their newer fields:
 - '^(DeviceClass|Resource(Claim|ClaimTemplate|Slice)): (create|update) \.'
 Errors have the same code, but say more, or leave out the internals of Go and etcd:
 - ': create with a version: \.(body\.reason|warning)'

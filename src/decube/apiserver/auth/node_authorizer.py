@@ -18,6 +18,7 @@ from decube.kube.kinds import (
     PERSISTENT_VOLUMES,
     POD_CERTIFICATE_REQUESTS,
     PODS,
+    RESOURCE_SLICES,
     VOLUME_ATTACHMENTS,
 )
 from decube.kube.local_volumes import NODE_LABEL
@@ -26,6 +27,7 @@ from decube.kube.namespaces import NODE_LEASE_NAMESPACE
 from decube.kube.node_users import node_name_of_user
 from decube.kube.pod_tunnel import TUNNEL_CONFIG_MAP
 from decube.kube.pods import MIRROR_ANNOTATION, objects_referenced_by_pod
+from decube.kube.resource_claims import resource_claim_names_of_pod
 from decube.kube.usage.kinds import NODE_REPORTS
 from decube.kube.volumes import is_volume_bound_to_claim
 
@@ -34,6 +36,7 @@ if TYPE_CHECKING:
 
     from decube.access.users import User
     from decube.kube.api import PersistentVolume
+    from decube.kube.kinds import ResourceKind
     from decube.objects.cache_storage import Entry
     from decube.registry.cache.watch_caches import WatchCacheManager
     from decube.registry.storage.selection import IndexedObjectFields
@@ -67,6 +70,11 @@ _OWN_POD_ACTIONS: Final = frozenset(
     {("get", ""), ("delete", ""), ("update", "status"), ("patch", "status"), ("create", "eviction")}
 )
 """The verbs and subresources that an agent may use on the pods bound to its node."""
+_NODE_BOUND_OBJECT_VERBS: Final[Mapping[ResourceKind, tuple[str, ...]]] = {
+    POD_CERTIFICATE_REQUESTS: ("get",),
+    RESOURCE_SLICES: ("get", "update", "patch", "delete"),
+}
+"""The verbs that an agent may use on other objects with its node in `spec.nodeName`."""
 _REFERENCED_OBJECT_WRITES: Final = frozenset(
     {
         ("persistentvolumeclaims", "patch", "status"),
@@ -92,6 +100,7 @@ _CREATABLE: Final = frozenset(
         "nodes",
         POD_CERTIFICATE_REQUESTS.group_resource,
         "pods",
+        RESOURCE_SLICES.group_resource,
         "subjectaccessreviews.authorization.k8s.io",
         "tokenreviews.authentication.k8s.io",
     }
@@ -112,8 +121,9 @@ class NodeAuthorizer:
             return self._allows_pod_request(node, target, query)
         if target.kind is VOLUME_ATTACHMENTS:
             return target.verb == "get" and self._is_object_bound_to_node(node, target)
-        if target.kind is POD_CERTIFICATE_REQUESTS and target.verb != "create":
-            is_own = target.verb == "get" and self._is_object_bound_to_node(node, target)
+        if target.kind in _NODE_BOUND_OBJECT_VERBS and target.verb != "create":
+            verbs = _NODE_BOUND_OBJECT_VERBS[target.kind]
+            is_own = target.verb in verbs and self._is_object_bound_to_node(node, target)
             return is_own or _is_node_scoped_list_or_watch(node, target, query)
         if target.kind is PERSISTENT_VOLUMES:
             return _allows_persistent_volume_request(node, target, query)
@@ -154,7 +164,7 @@ class NodeAuthorizer:
         entry = self._watch_caches.for_kind(target.kind).cache.get(target.kind.key(*target.key))
         if entry is None or target.subresource:
             return False
-        return bool(msgspec.json.decode(entry.row.value)["spec"]["nodeName"] == node)
+        return bool(msgspec.json.decode(entry.row.value)["spec"].get("nodeName") == node)
 
     def _allows_pod_request(
         self, node: str, target: ResourceRequest, query: Mapping[str, str]
@@ -229,7 +239,11 @@ def _references_of_cached_pod(entry: Entry[IndexedObjectFields]) -> tuple[_Refer
     """Index a pod, because a changed role reauthorizes the watch of each ConfigMap and Secret."""
     content = entry.row.value
     pod = msgspec.json.decode(content)
-    references = tuple(objects_referenced_by_pod(pod))
+    claims = (
+        ("resourceclaims.resource.k8s.io", pod["metadata"]["namespace"], name)
+        for name in resource_claim_names_of_pod(pod)
+    )
+    references = (*objects_referenced_by_pod(pod), *claims)
     # A node writes mirror pods and each pod's status itself, so these grant it no image.
     if not find_references(content) or MIRROR_ANNOTATION in annotations_of(pod):
         return references
@@ -247,7 +261,9 @@ def _is_node_scoped_list_or_watch(
     selector = query.get("fieldSelector", "")
     # An escaped comma does not end a term.
     selects_own = "\\" not in selector and f"spec.nodeName={node}" in selector.split(",")
-    return target.verb in ("list", "watch") and selects_own
+    # An agent removes the slices of a driver that has gone.
+    is_cleanup = target.verb == "deletecollection" and target.kind is RESOURCE_SLICES
+    return selects_own and (is_cleanup or target.verb in ("list", "watch"))
 
 
 def _is_allowed_for_all_nodes(target: ResourceRequest) -> bool:

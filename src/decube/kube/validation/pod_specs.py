@@ -29,7 +29,11 @@ from decube.kube.validation.security_contexts import (
     validate_os_specific_fields,
     validate_pod_security_context,
 )
-from decube.kube.validation.values import validate_ip, validate_string_format
+from decube.kube.validation.values import (
+    validate_ip,
+    validate_required_string_format,
+    validate_string_format,
+)
 from decube.kube.validation.volumes import set_volume_defaults, validate_volumes
 
 if TYPE_CHECKING:
@@ -98,6 +102,7 @@ def validate_pod_spec(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
     volumes = {volume["name"]: volume for volume in spec.get("volumes", ())}
     valid = validate_volumes(spec.get("volumes", []), f"{path}.volumes", errors)
     claims = {claim["name"] for claim in spec.get("resourceClaims", ())}
+    _validate_resource_claims(spec, f"{path}.resourceClaims", errors)
     validate_containers(ContainerValidationContext(spec, volumes, valid, claims), path, errors)
     if resources := spec.get("resources"):
         validate_resource_requirements(
@@ -159,6 +164,27 @@ def _validate_scheduling_fields(spec: PodSpec, path: str, errors: FieldErrorList
         )
     if tolerations := spec.get("tolerations"):
         validate_tolerations(tolerations, f"{path}.tolerations", errors)
+
+
+def _validate_resource_claims(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
+    """Validate a pod's `resourceClaims`, like `validatePodResourceClaims`."""
+    names = set()
+    for index, claim in enumerate(spec.get("resourceClaims", ())):
+        at, name = f"{path}[{index}]", claim["name"]
+        if name in names:
+            errors.duplicate(f"{at}.name", name)
+        else:
+            validate_required_string_format(name, formats.dns_label_error, f"{at}.name", errors)
+        names.add(name)
+        if "resourceClaimName" in claim and "resourceClaimTemplateName" in claim:
+            fields = "`resourceClaimName` or `resourceClaimTemplateName`"
+            errors.invalid(at, claim, f"at most one of {fields} may be specified")
+        elif "resourceClaimName" not in claim and "resourceClaimTemplateName" not in claim:
+            fields = "`resourceClaimName`, `resourceClaimTemplateName`"
+            errors.invalid(at, claim, f"must specify one of: {fields}")
+        for field, source in claim.items():
+            if field != "name" and (problem := formats.subdomain(str(source))):
+                errors.invalid(f"{at}.{field}", source, problem)
 
 
 def _validate_network_fields(spec: PodSpec, path: str, errors: FieldErrorList) -> None:

@@ -59,7 +59,8 @@ def round_up_requests_and_limits(
         round_up_quantities_to_milli(requests)
 
 
-def _is_extended_resource(name: str) -> bool:
+def is_extended_resource(name: str) -> bool:
+    """Return whether a name is valid for an extended resource, like `IsExtendedResourceName`."""
     return (
         not is_native_resource(name)
         and not name.startswith("requests.")
@@ -102,7 +103,7 @@ def validate_container_resource_name(name: str, path: str, errors: FieldErrorLis
     if "/" not in name:
         if not name.startswith(HUGE_PAGES_PREFIX):
             errors.invalid(path, name, "must be a standard resource for containers")
-    elif not is_native_resource(name) and not _is_extended_resource(name):
+    elif not is_native_resource(name) and not is_extended_resource(name):
         errors.invalid(path, name, "doesn't follow extended resource name standard")
 
 
@@ -111,7 +112,7 @@ def validate_quantity(name: str, value: str, path: str, errors: FieldErrorList) 
     quantity = parse_quantity(value)
     if quantity.nano < 0:
         errors.invalid(path, value, NOT_NEGATIVE)
-    is_countable = _is_extended_resource(name) if "/" in name else name in _OBJECT_COUNT_RESOURCES
+    is_countable = is_extended_resource(name) if "/" in name else name in _OBJECT_COUNT_RESOURCES
     if is_countable and quantity.milli_value % 1000:
         errors.invalid(path, value, "must be an integer")
 

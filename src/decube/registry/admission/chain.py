@@ -30,6 +30,7 @@ from decube.kube.kinds import (
     VALIDATING_WEBHOOK_CONFIGURATIONS,
 )
 from decube.kube.resize import RESIZE_SUBRESOURCE
+from decube.kube.resource_claims import RESOURCE_GROUP
 from decube.kube.schema.semantic import POD_SPEC, semantic_equal
 from decube.kube.validation.pods import add_default_tolerations
 from decube.registry.admission.plugins.charts import validate_chart_writer
@@ -61,6 +62,7 @@ from decube.registry.admission.plugins.priority import (
     admit_priority,
     validate_single_global_default,
 )
+from decube.registry.admission.plugins.resource_claims import validate_resource_claim_writer
 from decube.registry.admission.plugins.runtime_class import admit_runtime_class
 from decube.registry.admission.plugins.service_account import (
     admit_service_account,
@@ -297,7 +299,7 @@ class AdmissionChain:
         kind, options = attributes.kind, attributes.options
         if kind is POD_CERTIFICATE_REQUESTS and self._listers is not None:
             await validate_pod_certificate_request(attributes, self._listers)
-        if options.authorize_grant is not None or kind.group == CHARTS_GROUP:
+        if options.authorize_grant is not None or kind.group in (CHARTS_GROUP, RESOURCE_GROUP):
             await self._prevent_escalation(attributes)
         if "LimitRanger" not in self._disabled:
             await enforce_limit_ranges(attributes, self._listers)
@@ -320,6 +322,8 @@ class AdmissionChain:
             await attributes.options.authorize_grant(attributes.new, attributes.old)
         if attributes.kind.group == CHARTS_GROUP and self._listers is not None:
             await validate_chart_writer(attributes, self._listers, self._guard)
+        if attributes.kind.group == RESOURCE_GROUP and self._listers is not None:
+            await validate_resource_claim_writer(attributes, self._listers, self._guard)
 
     async def _validate_rules_of_namespace(self, attributes: AdmissionAttributes) -> None:
         """Apply Pod Security and the rules for teams. Raises `StatusError`."""

@@ -14,6 +14,7 @@ from decube.kube.kinds import PERSISTENT_VOLUME_CLAIMS, PODS, RESOURCE_CLAIMS, S
 from decube.kube.pods import has_no_containers, is_terminal, pod_affinity_terms
 from decube.kube.quantities import Quantity, parse_quantity
 from decube.kube.resize import resize_aware_requests_and_limits
+from decube.kube.resource_claims import DEVICES_PER_CLAIM_MAX
 from decube.kube.resource_lists import (
     HUGE_PAGES_PREFIX,
     OBJECT_BYTES,
@@ -60,8 +61,6 @@ _POD_RESOURCES: Final = frozenset(
 _PER_STORAGE_CLASS: Final = ".storageclass.storage.k8s.io/"
 _PER_DEVICE_CLASS: Final = ".deviceclass.resource.k8s.io/devices"
 _BEST_EFFORT: Final = "BestEffort"
-_DEVICES_PER_CLAIM_MAX: Final = 32
-"""A request for all devices of a class is charged with this number."""
 
 
 def object_count_usage(kind: ResourceKind) -> ResourceList:
@@ -139,7 +138,7 @@ def _resource_claim_quota_usage(claim: Object) -> ResourceList:
         largest: Counter[str] = Counter()
         for alternative in filter(None, request.get("firstAvailable") or [request.get("exactly")]):
             wants_all = alternative.get("allocationMode") == "All"
-            count = _DEVICES_PER_CLAIM_MAX if wants_all else alternative.get("count", 1)
+            count = DEVICES_PER_CLAIM_MAX if wants_all else alternative.get("count", 1)
             if count > largest[class_name := alternative.get("deviceClassName", "")]:
                 largest[class_name] = count
         totals.update(largest)

@@ -67,7 +67,7 @@ _SELECTABLE_FIELDS: Final = {
         "spec.podName",
         "spec.signerName",
     ),
-    "resourceslices.resource.k8s.io": ("spec.driver", "spec.nodeName"),
+    "resourceslices.resource.k8s.io": ("spec.driver", "spec.nodeName", "spec.pool.name"),
     "certificatesigningrequests.certificates.k8s.io": ("spec.signerName",),
 }
 _FIELD_ALIASES: Final = {"status.successful": "status.succeeded"}

@@ -56,7 +56,6 @@ from decube.registry.strategies.flow_control import (
     FlowSchemaStrategy,
     PriorityLevelConfigurationStrategy,
 )
-from decube.registry.strategies.inactive import ResourceClaimStrategy, ResourceClaimTemplateStrategy
 from decube.registry.strategies.networking import (
     IngressClassStrategy,
     IngressStrategy,
@@ -68,6 +67,15 @@ from decube.registry.strategies.node import RuntimeClassStrategy
 from decube.registry.strategies.pod_certificate_requests import PodCertificateRequestStrategy
 from decube.registry.strategies.policy import PodDisruptionBudgetStrategy
 from decube.registry.strategies.rbac import RoleBindingStrategy, RoleStrategy
+from decube.registry.strategies.resource.claims import (
+    DeviceClassStrategy,
+    ResourceClaimStrategy,
+    ResourceClaimTemplateStrategy,
+)
+from decube.registry.strategies.resource.slices import (
+    DeviceTaintRuleStrategy,
+    ResourceSliceStrategy,
+)
 from decube.registry.strategies.scheduling import PriorityClassStrategy
 from decube.registry.strategies.storage import (
     CSIDriverStrategy,
@@ -152,8 +160,11 @@ _BY_GROUP: Final[Mapping[str, Mapping[str, Strategy]]] = {
         "roles": RoleStrategy(),
     },
     "resource.k8s.io": {
+        "deviceclasses": DeviceClassStrategy(),
+        "devicetaintrules": DeviceTaintRuleStrategy(),
         "resourceclaims": ResourceClaimStrategy(),
         "resourceclaimtemplates": ResourceClaimTemplateStrategy(),
+        "resourceslices": ResourceSliceStrategy(),
     },
     "scheduling.k8s.io": {"priorityclasses": PriorityClassStrategy()},
     "storage.k8s.io": {

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.support.cost import calls_on_loop
 from tests.support.orchestrator.controllers import cluster
+from tests.support.orchestrator.devices import new_slice
 
 from decube.access.users import User
 from decube.apiserver.auth.node_authorizer import NodeAuthorizer
@@ -14,6 +15,7 @@ from decube.kube.kinds import (
     PERSISTENT_VOLUME_CLAIMS,
     PERSISTENT_VOLUMES,
     PODS,
+    RESOURCE_SLICES,
     VOLUME_ATTACHMENTS,
     built_in_kind,
 )
@@ -126,3 +128,23 @@ async def test_only_the_spec_of_a_pod_that_is_no_mirror_grants_an_image() -> Non
 
         await running.until(lambda: allows(used), "its pod's image is allowed")
         assert list(filter(allows, digests)) == [used]
+
+
+async def test_an_agent_manages_only_the_resource_slices_of_its_node() -> None:
+    async with cluster() as running:
+        for item in (new_slice("a", "one"), new_slice("", "one", name="shared", allNodes=True)):
+            item["metadata"]["namespace"] = ""
+            await running.create(RESOURCE_SLICES, item)
+        await running.until(lambda: len(running.all(RESOURCE_SLICES)) == 2, "the slices")
+        access = NodeAuthorizer(running.caches)
+
+        def allows(node: str, verb: str, name: str = "", selector: str = "") -> bool:
+            target = ResourceRequest(RESOURCE_SLICES, verb, name=name)
+            return access.allows(agent(node), target, {"fieldSelector": selector})
+
+        assert allows("a", "create")
+        assert allows("a", "delete", "a")
+        assert allows("a", "deletecollection", selector="spec.driver=b,spec.nodeName=a")
+        assert not allows("b", "delete", "a")
+        assert not allows("a", "get", "shared")
+        assert not allows("a", "deletecollection")

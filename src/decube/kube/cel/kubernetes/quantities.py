@@ -39,7 +39,7 @@ class QuantityValue(OpaqueValue):
     scale: int | None = field(default=0, compare=False)
 
 
-def _parse_quantity_value(text: str) -> QuantityValue:
+def parse_quantity_value(text: str) -> QuantityValue:
     """Parse a quantity, like `resource.ParseQuantity`. As there, a bare suffix (`Gi`) means 0."""
     match = _PARTS.fullmatch(text) if 0 < len(text) <= _LENGTH_MAX else None
     sign, _, whole, fraction, suffix = match.groups("") if match else ("", "", "", "", "?")
@@ -94,7 +94,7 @@ def _add_or_subtract_quantities(
 
 
 OVERLOADS: Final = (
-    *declare_string_parsing_functions("quantity", "isQuantity", QUANTITY, _parse_quantity_value),
+    *declare_string_parsing_functions("quantity", "isQuantity", QUANTITY, parse_quantity_value),
     *declare_comparison_functions(QUANTITY, lambda quantity: quantity.nano),
     FunctionOverload("sign", [QUANTITY], INT, _quantity_sign),
     MemberOverload("isInteger", [QUANTITY], BOOL, _is_integer_quantity),

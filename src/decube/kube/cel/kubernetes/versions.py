@@ -32,7 +32,7 @@ class SemverValue(OpaqueValue):
     prerelease: tuple[tuple[int, int, str], ...]
 
 
-def _parse_semver(text: str, should_normalize: bool = False) -> SemverValue:  # noqa: FBT001, FBT002 - an operand
+def parse_semver(text: str, should_normalize: bool = False) -> SemverValue:  # noqa: FBT001, FBT002 - an operand
     """Parse a semantic version like `blang/semver`. Normalization turns `v1.02` into `1.2.0`."""
     if should_normalize:
         text = _normalize_semver(text)
@@ -99,8 +99,8 @@ def _semver_sort_key(version: SemverValue) -> tuple[object, ...]:
 
 
 OVERLOADS: Final = (
-    *declare_string_parsing_functions("semver", "isSemver", SEMVER, _parse_semver),
-    *declare_string_parsing_functions("semver", "isSemver", SEMVER, _parse_semver, BOOL),
+    *declare_string_parsing_functions("semver", "isSemver", SEMVER, parse_semver),
+    *declare_string_parsing_functions("semver", "isSemver", SEMVER, parse_semver, BOOL),
     *declare_comparison_functions(SEMVER, _semver_sort_key),
     MemberOverload("major", [SEMVER], INT, lambda version: version.numbers[0]),
     MemberOverload("minor", [SEMVER], INT, lambda version: version.numbers[1]),

@@ -388,8 +388,11 @@ def _pod_create_denial_reason(node: str, node_uid: str, pod: Pod) -> str:
                 "set to itself"
             )
     # A reference would give the agent read access to that Secret or ConfigMap.
-    if references := objects_referenced_by_pod(pod):
-        return f'node "{node}" can not create pods that reference {min(references)[0]}'
+    resources = {resource for resource, _, _ in objects_referenced_by_pod(pod)}
+    if pod["spec"].get("resourceClaims"):
+        resources.add("resourceclaims")
+    if resources:
+        return f'node "{node}" can not create pods that reference {min(resources)}'
     return ""
 
 

@@ -97,7 +97,12 @@ class PodStrategy(CoreV1BaseStrategy[Pod]):
     def prepare_for_status_update(self, pod: Pod, old: Pod) -> None:
         """On a status update, keep the pod's stored spec and omitted fields such as `qosClass`."""
         super().prepare_for_status_update(pod, old)
-        fields = ("qosClass", "observedGeneration", "resourceClaimStatuses")
+        fields = (
+            "qosClass",
+            "observedGeneration",
+            "resourceClaimStatuses",
+            "extendedResourceClaimStatus",
+        )
         copy_missing_fields(pod["status"], old.get("status", {}), *fields)
 
     def validate(self, pod: Pod, errors: FieldErrorList) -> None:

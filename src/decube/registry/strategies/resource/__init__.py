@@ -1,0 +1,1 @@
+"""The strategies of `resource.k8s.io`: dynamic resource allocation (DRA)."""
