@@ -13,6 +13,11 @@ from decube.controllers.cluster_role_aggregation import ClusterRoleAggregationCo
 from decube.controllers.cron_job import CronJobController
 from decube.controllers.daemon_set.controller import DaemonSetController
 from decube.controllers.deployment.controller import DeploymentController
+from decube.controllers.devices.claims import (
+    ResourceClaimController,
+    ResourceClaimReleaseController,
+)
+from decube.controllers.devices.taint_eviction import DeviceTaintEvictionController
 from decube.controllers.disruption import DisruptionController, StalePodDisruptionController
 from decube.controllers.endpoints.controller import EndpointSliceController
 from decube.controllers.endpoints.mirroring import EndpointSliceMirroringController
@@ -73,6 +78,7 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         CronJobController(),
         DaemonSetController(),
         DeploymentController(),
+        DeviceTaintEvictionController(),
         DisruptionController(caches.catalogue),
         EndpointSliceController(),
         EndpointSliceMirroringController(),
@@ -98,6 +104,8 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         PodGarbageCollectorController(config.terminal_pods_max),
         ReplicaSetController(),
         ReplicationControllerController(),
+        ResourceClaimController(),
+        ResourceClaimReleaseController(),
         ResourceQuotaController(caches, config.namespace_content),
         RootCaPublisherController(config.service_account_ca_bundle),
         DefaultServiceAccountController(),

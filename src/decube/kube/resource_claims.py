@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
+
+from decube.kube.taints import tolerates_taint
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.kube.api import Pod
+    from decube.kube.api import Pod, Taint, Toleration
     from decube.kube.metadata import Object
 
 RESOURCE_GROUP: Final = "resource.k8s.io"
 ADMIN_ACCESS_LABEL: Final = "resource.kubernetes.io/admin-access"
 """Only the claims of a namespace where this label is "true" may ask for `adminAccess`."""
+CLAIM_FINALIZER: Final = "resource.kubernetes.io/delete-protection"
+"""Keeps an allocated claim, and marks the allocation as one that the control plane may release."""
+IMPLICIT_RESOURCE_PREFIX: Final = "deviceclass.resource.kubernetes.io/"
+"""With the name of a DeviceClass, an extended resource that this class provides."""
 DEVICES_PER_CLAIM_MAX: Final = 32
 CONSUMERS_MAX: Final = 256
 
@@ -42,3 +48,40 @@ def allocated_devices_of(claim: Object) -> list[Object]:
     """Return `status.allocation.devices.results` of a claim."""
     allocation = claim.get("status", {}).get("allocation") or {}
     return allocation.get("devices", {}).get("results") or []
+
+
+def consumers_of(claim: Object) -> list[Object]:
+    """Return `status.reservedFor` of a claim."""
+    return claim.get("status", {}).get("reservedFor") or []
+
+
+def new_pod_consumer(name: str, uid: str) -> Object:
+    """Return a pod's entry for `status.reservedFor`."""
+    return {"resource": "pods", "name": name, "uid": uid}
+
+
+def is_pod_consumer(consumer: Object) -> bool:
+    """Return whether an entry of `status.reservedFor` is a pod."""
+    return consumer.get("resource") == "pods" and not consumer.get("apiGroup")
+
+
+def with_consumers(claim: Object, consumers: list[Object]) -> Object:
+    """Return a copy of a claim with another `status.reservedFor`."""
+    status = {**claim["status"], "reservedFor": consumers}
+    if not consumers:
+        del status["reservedFor"]
+    return {**claim, "status": status}
+
+
+def tolerates_device_taint(toleration: Object, taint: Object) -> bool:
+    """Return whether a request's toleration matches the taint of a device."""
+    return tolerates_taint(cast("Toleration", toleration), cast("Taint", taint))
+
+
+def does_rule_select_device(rule: Object, device: tuple[str, str, str]) -> bool:
+    """Return whether a DeviceTaintRule applies to a driver, pool and device name."""
+    selector = rule["spec"].get("deviceSelector")
+    return selector is not None and all(
+        selector.get(field, value) == value
+        for field, value in zip(("driver", "pool", "device"), device, strict=True)
+    )

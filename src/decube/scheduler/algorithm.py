@@ -9,9 +9,11 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.kit.clock import Clock, SystemClock
 from decube.model.selector import Selector
 from decube.scheduler.cache.cache import AssignedPod, SchedulerCache
 from decube.scheduler.framework import NO_NODES, FilterDiagnosis, Framework
+from decube.scheduler.plugins.dynamic_resources import DeviceFit, DynamicResourcesPlugin
 from decube.scheduler.pod_info import GROUP_LABEL, PodSelector
 from decube.scheduler.preemption import find_best_preemption_candidate
 
@@ -37,7 +39,7 @@ class PodBinding(NamedTuple):
 
 
 class PodAwaitingVolumeBinding(NamedTuple):
-    """A pod with its chosen node, to which it is bound only after its PVCs are bound."""
+    """A pod with its chosen node, to which it is bound only after its claims are ready."""
 
     pod: QueuedPod
     node: str
@@ -75,8 +77,9 @@ class SchedulingPlan:
 class SchedulingAlgorithm:
     """Picks nodes for pods and pod groups, and falls back to preemption for single pods."""
 
-    def __init__(self, cache: SchedulerCache) -> None:
+    def __init__(self, cache: SchedulerCache, clock: Clock | None = None) -> None:
         self._cache = cache
+        self._devices = DynamicResourcesPlugin(cache, clock or SystemClock())
         self._framework = Framework(cache)
 
     def schedule_one(self, pod: QueuedPod) -> SchedulingPlan:
@@ -106,6 +109,12 @@ class SchedulingAlgorithm:
         """Withdraw what was chosen for a pod's claims, but not written."""
         self._framework.volume_binding.forget_bindings(binding.pod.info, binding.assumed)
 
+    def release_devices(self, failure: SchedulingFailure) -> None:
+        """Give back the claims of a pod that has no node in sight, so that it can get others."""
+        pod = failure.pod
+        if not (failure.nominated_node or failure.has_untried_nodes or pod.may_be_bound):
+            self._devices.release(pod)
+
     def _discount_return_to_same_node(self, pod: QueuedPod, reservation: AssignedPod) -> None:
         """Keep an attempt that moved nothing from requeuing pods, including the pod itself."""
         assigned = self._cache.pods.get(pod.key)
@@ -127,21 +136,25 @@ class SchedulingAlgorithm:
         placed: list[PodAwaitingVolumeBinding] = []
         failures: list[SchedulingFailure] = []
         counters, is_delayed = (cache.additions, cache.removals), False
+        claim_writes = dict(cache.devices.writes)
         for pod in pods:
-            node, diagnosis = self._framework.find_best_node(pod.info)
+            devices = self._devices.fit(pod)
+            node, diagnosis = self._framework.find_best_node(pod.info, devices)
             if node:
-                delayed = self._assume_pod(pod, node)
+                delayed = self._assume_pod(pod, node, devices)
                 placed.append(delayed or PodAwaitingVolumeBinding(pod, node))
                 is_delayed |= delayed is not None
             else:
                 message = diagnosis.failed_scheduling_message(cache.nodes.node_count)
-                failures.append(SchedulingFailure(pod, message))
+                is_incomplete = devices is not None and devices.is_incomplete
+                failures.append(SchedulingFailure(pod, message, has_untried_nodes=is_incomplete))
         if len(placed) < missing:
             for binding in placed:
                 cache.remove_pod(binding.pod.key)
                 self.forget_volumes(binding)
             cache.additions, cache.removals = counters  # Nothing has changed.
-            return all_pods_unschedulable_plan(pods, failures[0].message)
+            cache.devices.restore_writes(claim_writes)
+            return SchedulingPlan(failures=[failures[0]._replace(pod=pod) for pod in pods])
         if not is_delayed:
             return SchedulingPlan([PodBinding(pod, node) for pod, node, *_ in placed], [], failures)
         for pod, node, *_ in placed:
@@ -151,13 +164,19 @@ class SchedulingAlgorithm:
     def _run_scheduling_cycle(
         self, pod: QueuedPod, reservation: AssignedPod | None
     ) -> SchedulingPlan:
-        node, diagnosis = self._framework.find_best_node(pod.info)
+        devices = self._devices.fit(pod)
+        node, diagnosis = self._framework.find_best_node(pod.info, devices)
         if node:
-            if delayed := self._assume_pod(pod, node):
+            if delayed := self._assume_pod(pod, node, devices):
                 return SchedulingPlan(delayed=[delayed])
             return SchedulingPlan(bindings=[PodBinding(pod, node)])
         if not self._cache.nodes.node_count:
             return all_pods_unschedulable_plan([pod], NO_NODES)
+        if devices is not None and devices.is_incomplete:
+            message = diagnosis.failed_scheduling_message(self._cache.nodes.node_count)
+            return SchedulingPlan(
+                failures=[SchedulingFailure(pod, message, has_untried_nodes=True)]
+            )
         return SchedulingPlan(failures=[self._plan_preemption(pod, diagnosis, reservation)])
 
     def _plan_preemption(
@@ -201,12 +220,17 @@ class SchedulingAlgorithm:
         row = self._cache.nodes.get_or_add_node_index(nominated.node)
         return diagnosis.nodes_where_preemption_might_help()[row]
 
-    def _assume_pod(self, pod: QueuedPod, node: str) -> PodAwaitingVolumeBinding | None:
+    def _assume_pod(
+        self, pod: QueuedPod, node: str, devices: DeviceFit | None
+    ) -> PodAwaitingVolumeBinding | None:
         """Count a pod on a node. Return None if it has no claims that have to be bound first."""
         info, volumes = pod.info, self._framework.volume_binding
         claims = volumes.choose_claim_bindings(info, node) if info.claims else []
-        self._cache.add_pod(pod.key, AssignedPod(info, node, pod.uid, awaits_volumes=bool(claims)))
-        if not claims:
+        pod.extended_claim_status = None
+        has_devices = devices is None or self._devices.reserve(pod, devices, node)
+        must_wait = bool(claims) or not has_devices
+        self._cache.add_pod(pod.key, AssignedPod(info, node, pod.uid, awaits_volumes=must_wait))
+        if not must_wait:
             return None
         claims = [claim for claim in claims if not volumes.is_binding_written(info, claim)]
         return PodAwaitingVolumeBinding(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 import structlog
 
@@ -25,6 +25,7 @@ from decube.model.timestamps import rfc3339
 from decube.registry.batches import BATCH_SIZE_MAX, TRANSACTION_LIMIT_ERRORS, write_each
 from decube.registry.binding import require_bindable_pod, with_node_assigned
 from decube.registry.options import DeleteOptions, WriteOptions
+from decube.scheduler.devices.writer import send_claim_writes
 from decube.scheduler.preemption import PREEMPTION_REASON
 
 if TYPE_CHECKING:
@@ -41,6 +42,7 @@ if TYPE_CHECKING:
     from decube.registry.batches import WriteError
     from decube.registry.service import Registry
     from decube.scheduler.algorithm import PodAwaitingVolumeBinding, PodBinding, SchedulingFailure
+    from decube.scheduler.devices.claims import DeviceCache
     from decube.scheduler.queue import QueuedPod
     from decube.store.types import KeyValue
 
@@ -114,6 +116,10 @@ class Binder:
         await for_each_concurrently(delayed, bind)
         return to_retry
 
+    async def write_claims(self, devices: DeviceCache) -> None:
+        """Store the allocations and reservations that the scheduler has decided on."""
+        await send_claim_writes(self._registry, devices)
+
     async def handle_scheduling_failures(
         self, failures: Sequence[SchedulingFailure]
     ) -> set[QueuedPod]:
@@ -139,6 +145,9 @@ class Binder:
         for failure, outcome in zip(changed, outcomes, strict=True):
             if not isinstance(outcome, Exception):
                 failure.pod.message = failure.message
+                if outcome and failure.pod.may_be_bound:
+                    # A binding that is still on its way now conflicts with this write.
+                    failure.pod.may_be_bound = False
             elif not _is_stale_pod_error(outcome):
                 to_retry.add(failure.pod)
         # A pod whose nomination is not stored must not cost others their place.
@@ -239,6 +248,9 @@ def _new_pod_binding_update(binding: PodBinding, labels: dict[str, str], now: st
 
     def bind(pod: Pod) -> Pod:
         require_bindable_pod(pod, binding.pod.uid)
+        if claim_status := binding.pod.extended_claim_status:
+            status = {**pod.get("status", {}), "extendedResourceClaimStatus": claim_status}
+            pod = {**pod, "status": cast("PodStatus", status)}
         return with_node_assigned(pod, binding.node, now, labels)
 
     return _PodUpdate(binding.pod.row, bind)

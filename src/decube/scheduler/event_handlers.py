@@ -14,12 +14,16 @@ from decube.kube.kinds import (
     CSI_DRIVERS,
     CSI_NODES,
     CSI_STORAGE_CAPACITIES,
+    DEVICE_CLASSES,
+    DEVICE_TAINT_RULES,
     NAMESPACES,
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
     PERSISTENT_VOLUMES,
     POD_DISRUPTION_BUDGETS,
     PODS,
+    RESOURCE_CLAIMS,
+    RESOURCE_SLICES,
     SERVICES,
     STATEFUL_SETS,
     STORAGE_CLASSES,
@@ -38,6 +42,7 @@ if TYPE_CHECKING:
     from decube.scheduler.algorithm import PodBinding
     from decube.store.types import KeyValue
 
+_DEVICE_KINDS: Final = (DEVICE_CLASSES, DEVICE_TAINT_RULES, RESOURCE_SLICES, RESOURCE_CLAIMS)
 WATCHED_KINDS: Final[tuple[ResourceKind, ...]] = (
     NAMESPACES,
     POD_DISRUPTION_BUDGETS,
@@ -49,6 +54,7 @@ WATCHED_KINDS: Final[tuple[ResourceKind, ...]] = (
     CSI_STORAGE_CAPACITIES,
     SERVICES,
     STATEFUL_SETS,
+    *_DEVICE_KINDS,
     NODES,
     PODS,
 )
@@ -120,6 +126,8 @@ class SchedulerEventHandler:
                 _update_cached_object(
                     self._cache.disruption_budgets, key, row, structs.PodDisruptionBudget
                 )
+            elif kind in _DEVICE_KINDS:
+                self._handle_device_event(kind, key, row)
             else:
                 self._handle_storage_event(kind, key, row)
         except Exception as error:  # noqa: BLE001 - all other pods must still be scheduled
@@ -203,6 +211,21 @@ class SchedulerEventHandler:
             labels = msgspec.json.decode(row.value, type=structs.Namespace).metadata.labels
         self._cache.set_namespace_labels(name, labels)
 
+    def _handle_device_event(
+        self, kind: ResourceKind, key: ObjectKey, row: KeyValue | None
+    ) -> None:
+        devices = self._cache.devices
+        devices.version += 1
+        item = None if row is None else {"spec": {}, "status": {}} | msgspec.json.decode(row.value)
+        if kind is RESOURCE_CLAIMS:
+            devices.set_claim(key, item, 0 if row is None else row.mod_revision)
+        elif kind is RESOURCE_SLICES:
+            devices.inventory.set_slice(key[1], item)
+        elif kind is DEVICE_CLASSES:
+            devices.set_class(key[1], item)
+        else:
+            devices.inventory.set_taint_rule(key[1], item)
+
     def _handle_storage_event(
         self, kind: ResourceKind, key: ObjectKey, row: KeyValue | None
     ) -> None:
@@ -251,4 +274,13 @@ def _should_schedule_pod(pod: structs.Pod) -> bool:
         not pod.metadata.deletion_timestamp
         and not pod.spec.scheduling_gates
         and pod.spec.scheduler_name == DEFAULT_SCHEDULER
+        and not (pod.spec.resource_claims and _awaits_generated_claims(pod))
+    )
+
+
+def _awaits_generated_claims(pod: structs.Pod) -> bool:
+    generated = {status.name for status in pod.status.resource_claim_statuses}
+    return any(
+        not claim.resource_claim_name and claim.name not in generated
+        for claim in pod.spec.resource_claims
     )

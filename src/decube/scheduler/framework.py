@@ -14,7 +14,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from weakref import WeakKeyDictionary
 
 from decube.scheduler.plugins.image_locality import ImageLocalityPlugin
-from decube.scheduler.plugins.interface import PerPodResultCache
+from decube.scheduler.plugins.interface import (
+    PerPodResultCache,
+    new_unresolvable_rejection,
+    normalize_scores,
+)
 from decube.scheduler.plugins.node_affinity import NodeAffinityPlugin
 from decube.scheduler.plugins.node_ports import NodePortsPlugin
 from decube.scheduler.plugins.node_resources import NodeResourcesPlugin
@@ -29,6 +33,7 @@ if TYPE_CHECKING:
 
     from decube.scheduler.cache.cache import SchedulerCache
     from decube.scheduler.cache.node_arrays import NodeMask, NodeValues
+    from decube.scheduler.plugins.dynamic_resources import DeviceFit
     from decube.scheduler.plugins.interface import Filter, Rejections, Scorer
     from decube.scheduler.pod_info import PodInfo
 
@@ -44,6 +49,8 @@ class FilterDiagnosis(NamedTuple):
     exists: NodeMask
     pre_filter_message: str = ""
     """Why the pod is unschedulable whatever the node."""
+    has_devices: bool = False
+    """Whether the last rejections are those of `DynamicResources`."""
 
     def failed_scheduling_message(self, node_count: int) -> str:
         """Return the `FailedScheduling` message, like `FitError.Error`."""
@@ -126,19 +133,24 @@ class Framework:
         # The replicas of an unschedulable pod are not filtered again until the cache changes.
         self._failed: WeakKeyDictionary[PodInfo, tuple[int, ScheduleResult]] = WeakKeyDictionary()
 
-    def find_best_node(self, pod: PodInfo) -> ScheduleResult:
+    def find_best_node(self, pod: PodInfo, devices: DeviceFit | None = None) -> ScheduleResult:
         """Return the feasible node with the highest score. Ties are broken by round robin."""
         version = self.cache.pods_version + self.cache.node_and_storage_generation
         failed_version, failed = self._failed.get(pod, (-1, None))
-        if failed is not None and failed_version == version:
+        if failed is not None and failed_version == version and devices is None:
             return failed
         state = self._states.get_or_compute(pod, self.cache.nodes.version_with_images)
         diagnosis = self._run_filter_phase(pod, state)
+        if devices is not None:
+            diagnosis = _add_device_rejections(diagnosis, pod, devices)
         if not diagnosis.feasible:
             result = ScheduleResult("", diagnosis)
-            self._failed[pod] = version, result
+            if devices is None:
+                self._failed[pod] = version, result
             return result
         scores = self._run_score_plugins(pod, state, diagnosis.feasible)
+        if devices is not None and devices.scores is not None:
+            scores = scores + normalize_scores(devices.scores, diagnosis.feasible) * 2
         best = diagnosis.feasible & ~(scores < scores.max(diagnosis.feasible))
         self._round_robin += 1
         row = best.nth_row(self._round_robin % best.count())
@@ -206,6 +218,17 @@ def _run_filter_plugins(
             for rejection in rejections:
                 feasible &= ~rejection.nodes
     return FilterDiagnosis(feasible, results, earlier.exists)
+
+
+def _add_device_rejections(
+    earlier: FilterDiagnosis, pod: PodInfo, devices: DeviceFit
+) -> FilterDiagnosis:
+    rejections = devices.rejections
+    if devices.message:
+        rejections = (new_unresolvable_rejection(devices.message, earlier.exists),)
+    message = earlier.pre_filter_message or devices.message
+    diagnosis = _run_filter_plugins([lambda _: rejections], pod, earlier)
+    return diagnosis._replace(pre_filter_message=message, has_devices=True)
 
 
 def fit_error_message(node_count: int, reasons: Counter[str]) -> str:

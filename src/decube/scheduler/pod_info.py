@@ -117,6 +117,10 @@ class PodInfo:
     """The names of the claims of all volumes."""
     ephemeral_claims: tuple[tuple[str, str], ...]
     """The claim names of generic ephemeral volumes, each with the uid that must own the claim."""
+    resource_claims: tuple[str, ...]
+    """The names of its ResourceClaims, including those that were generated from templates."""
+    extended_resources: tuple[str, ...]
+    """The requested resources that a device plugin or a DeviceClass may provide."""
     required_affinity: tuple[AffinityTerm, ...]
     required_anti_affinity: tuple[AffinityTerm, ...]
     preferred_affinity: tuple[AffinityTerm, ...]
@@ -168,6 +172,7 @@ class PodInfoCache:
                 bool(metadata.deletion_timestamp),
                 _replicated_workload_of(pod),
                 _pod_volume_claim_names(pod),
+                pod.status.resource_claim_statuses,
                 spec,
             )
         )
@@ -229,6 +234,10 @@ def _new_pod_info(pod: Pod, shared: _ParsedSpec | PodInfo) -> PodInfo:
         host_ports=_pod_host_ports(spec),
         claims=tuple(claims),
         ephemeral_claims=tuple(ephemeral_claims),
+        resource_claims=_resource_claim_names(pod) if spec.resource_claims else (),
+        extended_resources=tuple(
+            [name for name, amount in shared.requests.items() if "/" in name and amount]
+        ),
         required_affinity=required,
         required_anti_affinity=required_anti,
         preferred_affinity=preferred,
@@ -265,6 +274,12 @@ def _pod_volume_claim_names(pod: Pod) -> tuple[list[str], list[tuple[str, str]]]
         elif volume.ephemeral is not None:
             names.append(name)
     return names, ephemeral
+
+
+def _resource_claim_names(pod: Pod) -> tuple[str, ...]:
+    names = [claim.resource_claim_name for claim in pod.spec.resource_claims]
+    names += [claim.resource_claim_name for claim in pod.status.resource_claim_statuses]
+    return tuple(dict.fromkeys(filter(None, names)))
 
 
 def _replicated_workload_of(pod: Pod) -> tuple[str, str]:

@@ -75,7 +75,8 @@ def find_best_preemption_candidate(
     """
     cache = framework.cache
     searched = _nodes_to_search(cache, pod, diagnosis)
-    if searched.count() > _DRY_RUNS_MAX:  # With fewer, dry runs give kube-scheduler's reasons.
+    # With few nodes, dry runs give kube-scheduler's reasons. They do not see devices.
+    if searched.count() > _DRY_RUNS_MAX or diagnosis.has_devices:
         searched &= diagnosis.resolvable_nodes()
     resolvable = searched.rows()
     reasons = Counter({_NOT_HELPFUL: cache.nodes.node_count - len(resolvable)})
@@ -211,6 +212,11 @@ def _select_victims_by_resource_requests(
         if not request:
             continue
         resource = nodes.resource(name)
+        if (
+            name in framework.cache.devices.class_names_by_resource
+            and not resource.allocatable[row]
+        ):
+            continue  # It comes from a claim.
         free = int(resource.allocatable[row] - resource.requested.values[row])
         releasable = sum(victim.info.requests.get(name, 0) for _, victim in potential)
         spare[name] = free + releasable - request

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
-    from decube.kube.metadata import ObjectKey
+    from decube.kube.metadata import Object, ObjectKey
     from decube.scheduler.pod_info import PodInfo
     from decube.store.types import KeyValue
 
@@ -55,6 +55,10 @@ class QueuedPod:
     """The node at which an unfinished search for preemption victims continues, or 0."""
     preemption_capacity_version: int = 0
     """The cache's `free_capacity_generation` when that search began."""
+    may_be_bound: bool = False
+    """Whether a binding has failed that may still have been stored. The pod keeps its devices."""
+    extended_claim_status: Object | None = None
+    """The `status.extendedResourceClaimStatus` to store with its binding."""
 
 
 class _PopFromBackoffQueueRateLimiter:
@@ -114,6 +118,7 @@ class SchedulingQueue:
         if old is not None and old.uid == pod.uid and old.info is pod.info:
             old.row, old.start_time = pod.row, pod.start_time
             return
+        pod.may_be_bound = old is not None and old.uid == pod.uid and old.may_be_bound
         self.remove(pod.key)
         self._pods[pod.key] = pod
         self._push_to_active_queue(pod)

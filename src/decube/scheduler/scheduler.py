@@ -13,7 +13,7 @@ from decube.kit.backoff import Backoff
 from decube.kit.errors import Compacted, Unavailable
 from decube.kit.tasks import cooperative_batches, for_each_concurrently, wait_at_most
 from decube.kube.events import EventRecorder
-from decube.kube.kinds import PODS, ResourceKind
+from decube.kube.kinds import PODS, RESOURCE_CLAIMS, ResourceKind
 from decube.kube.pods import DEFAULT_SCHEDULER
 from decube.reconcile.supervisor import ControllerStatus
 from decube.registry.event_sink import RegistryEventSink
@@ -30,10 +30,12 @@ from decube.scheduler.queue import QueuedPod, SchedulingQueue
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
+    from decube.kube.metadata import ObjectKey
     from decube.objects.cache_history import CacheWatch
     from decube.registry.cache.watch_caches import WatchCacheManager
     from decube.registry.service import Registry
     from decube.registry.storage.selection import IndexedObjectFields
+    from decube.scheduler.devices.claims import ClaimWrite
 
 _BATCH_SIZE: Final = 100
 _LOAD_BATCH_SIZE: Final = 1_000
@@ -55,25 +57,30 @@ async def run_scheduler_with_restarts(
     binder = Binder(registry, clock, recorder)
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(recorder.run(), name="scheduler-events")
+        claim_writes: dict[ObjectKey, ClaimWrite] = {}
         while True:
             for kind in WATCHED_KINDS:
                 await caches.for_kind(kind).cache.wait_until_loaded()
             await _wait_for_earlier_bindings(registry, caches, clock)
             status.failing.clear()
+            scheduler = Scheduler(caches, clock, binder, status)
             try:
-                await Scheduler(caches, clock, binder, status).run()
+                await scheduler.run(claim_writes)
             except* Compacted:
+                claim_writes = scheduler.claim_writes
                 _log.info("the scheduler's watch was compacted; relisting")
 
 
 async def _wait_for_earlier_bindings(
     registry: Registry, caches: WatchCacheManager, clock: Clock
 ) -> None:
-    """Wait for the bindings of a former leader or run, without which full nodes would seem free."""
+    """Wait for the writes of a former leader or run, or taken nodes and devices would seem free."""
     backoff = Backoff(clock=clock)
     while True:
         with suppress(Unavailable):
-            await caches.for_kind(PODS).cache.wait_until(await registry.current_store_revision())
+            revision = await registry.current_store_revision()
+            for kind in (PODS, RESOURCE_CLAIMS):
+                await caches.for_kind(kind).cache.wait_until(revision)
             return
         await backoff.pause()
 
@@ -90,11 +97,18 @@ class Scheduler:
         self._cache = SchedulerCache()
         self._queue = SchedulingQueue(clock)
         self._handlers = SchedulerEventHandler(self._cache, self._queue, status)
-        self._algorithm = SchedulingAlgorithm(self._cache)
+        self._algorithm = SchedulingAlgorithm(self._cache, clock)
         self._changed = asyncio.Event()
         self._capacity_version = self._additions = 0
+        claims = caches.for_kind(RESOURCE_CLAIMS).cache
+        self._cache.devices.has_unreadable_claims = lambda: bool(claims.unreadable)
 
-    async def run(self) -> None:
+    @property
+    def claim_writes(self) -> dict[ObjectKey, ClaimWrite]:
+        """The writes of ResourceClaims that the watch has not confirmed."""
+        return self._cache.devices.writes
+
+    async def run(self, earlier_claim_writes: dict[ObjectKey, ClaimWrite] | None = None) -> None:
         """Watch and schedule pods. An expired watch raises `Compacted` in an ExceptionGroup."""
         watches = {}
         for kind in WATCHED_KINDS:
@@ -103,6 +117,7 @@ class Scheduler:
             async for entries in cooperative_batches(watch_cache.entries(), _LOAD_BATCH_SIZE):
                 for entry in entries:
                     self._handlers.handle_watch_event(kind, entry.row.key, entry.row)
+        self._cache.devices.adopt_writes(earlier_claim_writes or {})
         async with asyncio.TaskGroup() as tasks:
             for kind, watch in watches.items():
                 tasks.create_task(self._watch_kind(kind, watch), name=f"scheduler-{kind.resource}")
@@ -152,6 +167,8 @@ class Scheduler:
                 await asyncio.sleep(0)
         await for_each_concurrently(gangs.values(), partial(self._run_binding_cycle, atomic=True))
         await self._run_binding_cycle(plan)
+        if self.claim_writes:
+            await self._binder.write_claims(self._cache.devices)
 
     def _choose_nodes_and_assume_pods(
         self, pods: list[QueuedPod], *, is_group: bool
@@ -184,6 +201,7 @@ class Scheduler:
                 self._handlers.finish_binding(pod, revision)
                 continue
             self._handlers.forget_assumed_pod(pod)
+            pod.may_be_bound = True
             entry = self._watch_caches.for_kind(PODS).cache.get(PODS.key(*pod.key))
             self._handlers.handle_watch_event(
                 PODS, pod.row.key, None if entry is None else entry.row
@@ -206,6 +224,8 @@ class Scheduler:
         ]
         to_retry = await self._binder.handle_scheduling_failures(reported) if reported else set()
         for failure in plan.failures:
+            if self._queue.is_queued_and_unchanged(failure.pod):
+                self._algorithm.release_devices(failure)
             if failure.has_untried_nodes or failure.pod in to_retry:
                 self._queue.requeue_with_backoff(failure.pod)
                 continue

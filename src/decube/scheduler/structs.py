@@ -151,6 +151,20 @@ class PodSchedulingGate(_PartialObjectBase, frozen=True):
     name: str = ""
 
 
+class PodResourceClaim(_PartialObjectBase, frozen=True):
+    """An entry of a pod's `spec.resourceClaims`. One with a template has no claim name."""
+
+    name: str = ""
+    resource_claim_name: str = ""
+
+
+class PodResourceClaimStatus(_PartialObjectBase, frozen=True):
+    """The claim that was generated from a template, or none if the pod needs none."""
+
+    name: str = ""
+    resource_claim_name: str = ""
+
+
 class PodSpec(_PartialObjectBase, frozen=True):
     """The fields of a pod's `spec` that affect scheduling."""
 
@@ -168,6 +182,7 @@ class PodSpec(_PartialObjectBase, frozen=True):
     overhead: dict[str, str] = {}
     resources: ResourceRequirements = ResourceRequirements()
     volumes: tuple[Volume, ...] = ()
+    resource_claims: tuple[PodResourceClaim, ...] = ()
 
 
 class PodStatus(_PartialObjectBase, frozen=True):
@@ -177,6 +192,7 @@ class PodStatus(_PartialObjectBase, frozen=True):
     start_time: str = ""
     nominated_node_name: str = ""
     allocated_resources: dict[str, str] = {}
+    resource_claim_statuses: tuple[PodResourceClaimStatus, ...] = ()
     resources: ResourceRequirements = ResourceRequirements()
 
 

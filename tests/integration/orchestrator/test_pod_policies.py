@@ -108,10 +108,3 @@ def test_a_scale_is_shown_with_its_numbers(server: Orchestrator) -> None:
     server.kubectl("create", "deployment", "none", "--image=any", "--replicas=0")
     shown = server.kubectl("get", "deployment", "none", "--subresource=scale").split()
     assert shown[:7] == ["NAME", "DESIRED", "AVAILABLE", "AGE", "none", "0", "0"]
-
-
-def test_a_pod_that_claims_devices_is_rejected(server: Orchestrator) -> None:
-    """It ran without them."""
-    spec = json.dumps({"spec": {"resourceClaims": [{"name": "gpu", "resourceClaimName": "gpu"}]}})
-    rejection = server.kubectl("run", "gpu", "--image=any", f"--overrides={spec}", is_ok=False)
-    assert "does not allocate devices" in rejection

@@ -38,3 +38,26 @@ def new_claim(name: str, *requests: Object, **fields: object) -> Object:
     """Return a claim in the namespace `default`, by default for one device."""
     devices = {"requests": list(requests) or [new_request()], **fields}
     return new_object("ResourceClaim", name, {"devices": devices}, "default")
+
+
+def new_pod(name: str, *claims: str, **spec: object) -> Object:
+    """Return a pod that asks for one CPU. A claim `template/NAME` comes from a template."""
+    container = {"name": "main", "image": "any", "resources": {"requests": {"cpu": "1"}}}
+    entries = [
+        {"name": f"claim-{index}", "resourceClaimTemplateName": claim.removeprefix("template/")}
+        if claim.startswith("template/")
+        else {"name": f"claim-{index}", "resourceClaimName": claim}
+        for index, claim in enumerate(claims)
+    ]
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name, "namespace": "default"},
+        "spec": {"containers": [container], "resourceClaims": entries, **spec},
+    }
+
+
+def new_template(name: str, *requests: Object) -> Object:
+    """Return a template in the namespace `default`, by default for one device."""
+    spec = {"spec": new_claim(name, *requests)["spec"]}
+    return new_object("ResourceClaimTemplate", name, spec, "default")

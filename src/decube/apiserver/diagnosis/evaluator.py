@@ -61,6 +61,9 @@ _REFERENCED_KINDS: Final = (
     kinds.CONFIG_MAPS,
     kinds.STORAGE_CLASSES,
     kinds.PERSISTENT_VOLUMES,
+    kinds.RESOURCE_CLAIMS,
+    kinds.RESOURCE_CLAIM_TEMPLATES,
+    kinds.RESOURCE_SLICES,
 )
 _KINDS_WITH_SELECTORS: Final = (
     kinds.SERVICES,

@@ -12,6 +12,11 @@ from decube.apiserver.diagnosis.cluster import (
     diagnose_pvc,
     lost_nodes_for_pod,
 )
+from decube.apiserver.diagnosis.devices import (
+    DEVICE_SCHEDULING_STEPS,
+    diagnose_claims_of_pod,
+    diagnose_pod_awaiting_claims,
+)
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.images.references import REGISTRY
 from decube.kit.text import join_abbreviated
@@ -38,6 +43,7 @@ _STABLE_S: Final = 600
 _EXIT_CODES_OF_STOPS: Final = (0, 137, 143)
 """A container that the agent stops exits in order, by SIGKILL or by SIGTERM."""
 _SCHEDULING_STEPS: Final = {
+    **DEVICE_SCHEDULING_STEPS,
     "PersistentVolume's node": "its volume is on a node that is gone or cannot take it; compare "
     "`decube describe pv` with `decube get nodes`, and see `decube volumes move` and `recover`",
     "is being moved": "wait for the move, which `decube backups list --restores` shows",
@@ -165,6 +171,8 @@ def _diagnose_unscheduled_pod(view: UserScopedLister, pod: Pod) -> Finding | Non
     condition = find_condition(pod.get("status", {}).get("conditions"), "PodScheduled")
     if condition.get("reason") == "SchedulingGated":
         return None
+    if finding := diagnose_pod_awaiting_claims(view, pod):
+        return finding
     if condition.get("status") != "False":
         message = f"is ignored by the scheduler {pod['spec'].get('schedulerName')}"
         step = "start that scheduler, or remove `schedulerName`"
@@ -183,6 +191,8 @@ def _diagnose_unscheduled_pod(view: UserScopedLister, pod: Pod) -> Finding | Non
         step = _with_lost_nodes(step, lost_nodes_for_pod(view, pod))
     since = condition.get("lastTransitionTime") or ""
     finding = Finding(subject, "Unschedulable", f"cannot be scheduled: {detail}", step, since=since)
+    if detail.endswith("cannot allocate all claims") or "resourceclaim.resource" in detail:
+        finding = finding.with_cause(lambda: next(diagnose_claims_of_pod(view, pod), None))
     if "volume" not in detail.lower():
         return finding
     finding = finding.with_cause(lambda: next(_diagnose_pod_pvcs(view, pod), None))

@@ -122,6 +122,11 @@ class UserScopedLister:
         self._require_read_permission(kind, namespace, name)
         return self._cache_of(kind).get(kind.key(namespace, name)) is not None
 
+    def is_empty(self, kind: ResourceKind) -> bool:
+        """Return whether the cluster has no object of a kind."""
+        self._require_read_permission(kind, "")
+        return not len(self._cache_of(kind))
+
     def keys_of(
         self, target: DiagnosedObjectRef, *, with_binary: bool = True
     ) -> KeysView[str] | None:

@@ -120,8 +120,8 @@ def validate_pod_create(pod: Pod, errors: FieldErrorList) -> None:
     spec = pod["spec"]
     if spec.get("ephemeralContainers"):
         errors.forbidden("spec.ephemeralContainers", "cannot be set on create")
-    if spec.get("resourceClaims"):
-        errors.forbidden("spec.resourceClaims", "DeCube does not allocate devices by claims")
+    if spec.get("resourceClaims") and MIRROR_ANNOTATION in annotations_of(pod):
+        errors.forbidden("spec.resourceClaims", "static pods do not support resource claims")
     if spec.get("nodeName") and spec.get("schedulingGates"):
         detail = "cannot be set until all schedulingGates have been cleared"
         errors.forbidden("spec.nodeName", detail)

@@ -1,7 +1,8 @@
-"""The state from which the scheduler decides: nodes, their pods, and storage objects.
+"""The state from which the scheduler decides: nodes, their pods, storage objects and devices.
 
 A pod counts on a node from the moment the scheduler picks that node: while it is assumed (its
-binding is being written), while it waits for volumes, and while it is nominated for preemption.
+binding is being written), while it waits for volumes or devices, and while it is nominated for
+preemption.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from decube.kube.volumes import SELECTED_NODE
 from decube.scheduler.cache.default_selectors import DefaultSelectorCache
 from decube.scheduler.cache.node_table import NodeTable
 from decube.scheduler.cache.pod_counts import MatchingPodCounter
+from decube.scheduler.devices.claims import DeviceCache
 from decube.scheduler.structs import storage_class_of
 
 if TYPE_CHECKING:
@@ -115,6 +117,7 @@ class SchedulerCache:
     def __init__(self) -> None:
         self.nodes = NodeTable()
         self.storage = VolumeBindingCache()
+        self.devices = DeviceCache(self.nodes)
         self.default_selectors = DefaultSelectorCache()
         self.disruption_budgets: dict[ObjectKey, structs.PodDisruptionBudget] = {}
         self.pods: dict[ObjectKey, AssignedPod] = {}
@@ -144,7 +147,7 @@ class SchedulerCache:
     @property
     def free_capacity_generation(self) -> int:
         """A counter that rises with every change that can make room for a pod."""
-        return self.removals + self.nodes.version + self.storage.version
+        return self.removals + self.nodes.version + self.storage.version + self.devices.version
 
     def add_pod(self, key: ObjectKey, pod: AssignedPod) -> None:
         """Add a pod to its node in the scheduler's cache, replacing its previous version."""

@@ -52,13 +52,23 @@ class NodeResourcesPlugin:
 
     def __init__(self, cache: SchedulerCache) -> None:
         self._nodes = cache.nodes
+        self._devices = cache.devices
         self._dirty_rows = cache.dirty_rows
         self._states: dict[Hashable, _CachedFitAndScores] = {}
         """By requests, the most recently used last."""
 
     def filter(self, pod: PodInfo) -> Rejections:
         """Reject, for each requested resource, the nodes that have too little of it left."""
-        return tuple(self._filter_and_score_with_cache(pod).rejections.values())
+        rejections = self._filter_and_score_with_cache(pod).rejections
+        for name in pod.extended_resources:
+            if name in self._devices.class_names_by_resource:
+                # On the other nodes, the pod gets a claim instead.
+                has_own = self._nodes.resource(name).allocatable > 0
+                is_small = self._nodes.resource(name).allocatable < pod.requests[name]
+                reason, nodes, _ = rejections[name]
+                own = FilterRejection(reason, nodes & has_own, is_small & has_own)
+                rejections = {**rejections, name: own}
+        return tuple(rejections.values())
 
     def score(self, pod: PodInfo) -> NodeValues:
         """Return the sum of the least-allocated and the balanced-allocation score of each node."""

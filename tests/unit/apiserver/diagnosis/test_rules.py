@@ -371,3 +371,22 @@ async def test_a_pod_may_be_unready_for_as_long_as_its_probes_allow(field: str) 
     kind, slow = pod("a", **condition("Ready", "False"))
     slow["spec"][field] = [{"name": "slow", "startupProbe": {"initialDelaySeconds": 3600}}]
     await check([(kind, slow)], "")
+
+
+async def test_a_pod_that_waits_for_a_device_is_traced_to_its_claim() -> None:
+    def waiting(source: Json, message: str = "") -> Stored:
+        spec = {"containers": [{"name": "a"}], "resourceClaims": [{"name": "gpu", **source}]}
+        status = condition("PodScheduled", "False", message) if message else {}
+        return stored(kinds.PODS, "training", spec=spec, status=status)
+
+    await check([waiting({"resourceClaimTemplateName": "large"})], "ResourceClaimTemplate large")
+    named = {"resourceClaimName": "gpu"}
+    missing = waiting(named, 'resourceclaim.resource.k8s.io "gpu" not found.')
+    await check([missing], "ResourceClaim gpu")
+    request = {"name": "a", "exactly": {"deviceClassName": "large", "count": 2}}
+    claim = stored(kinds.RESOURCE_CLAIMS, "gpu", spec={"devices": {"requests": [request]}})
+    objects = [waiting(named, "0/1 nodes are available: 1 cannot allocate all claims."), claim]
+    await check(objects, "2 of the class large, but no driver publishes any", "install the driver")
+    published = stored(kinds.RESOURCE_SLICES, "one")
+    await check([*objects, published], "2 of the class large", "wait for a pod")
+    await check([waiting(named, "device class a does not exist."), claim], "class a", "install")
