@@ -22,7 +22,7 @@ GO_FILES   := $(wildcard tools/peers/*/*.go)
 # Without separate modules, which tests build or a generator runs.
 PEER_FILES := $(filter-out tools/peers/kubestorage/% tools/peers/kubetypes/% tools/peers/copier/% \
   tools/peers/tikv/% tools/peers/controller_runtime/% tools/peers/metrics_server/% \
-  tools/peers/kubesim/%,$(GO_FILES))
+  tools/peers/kubesim/% tools/peers/kubernetes_specs/%,$(GO_FILES))
 TEST_PROGRAMS := tools/peers/bin/pebble promtool sshd kubernetes newer-python peers store-under-test
 QUICK_TESTS := tests/unit tests/property
 TOUR       := tests/integration/tour/test_readme.py::test_the_tour_prints_the_shown_output
@@ -381,7 +381,7 @@ tools/peers/bin/kine: tools/peers/kine/go.mod tools/peers/kine/go.sum
 
 # All of Kubernetes' own tests, which take ten minutes of CPU time to build, and the programs of their
 # images. Some specs need to know their version. `go vet` would read all dependencies again.
-tools/peers/bin/e2e.test: tools/peers/kubernetes_specs/go.mod tools/peers/kubernetes_specs/go.sum
+tools/peers/bin/e2e.test: $(wildcard tools/peers/kubernetes_specs/*)
 	@if ! command -v go >/dev/null; then \
 	  echo "peers: go is not installed, so Kubernetes' specs will be skipped"; \
 	else cd tools/peers/kubernetes_specs && mkdir -p ../bin && \
@@ -389,6 +389,7 @@ tools/peers/bin/e2e.test: tools/peers/kubernetes_specs/go.mod tools/peers/kubern
 	  define="-X k8s.io/component-base/version" && \
 	  flags="-s -w $$define.gitVersion=$$version $$define.gitMajor=1 $$define.gitMinor=$${minor%.*}" && \
 	  go build -ldflags="$$flags" -o ../bin/ tool && \
+	  go build -ldflags="-s -w" -o ../bin/socket-proxy . && \
 	  go test -c -vet=off -ldflags="$$flags" -o ../bin/e2e.test k8s.io/kubernetes/test/e2e && \
 	  touch ../bin/e2e.test; fi
 

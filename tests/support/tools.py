@@ -217,6 +217,7 @@ TOOLS: Final[dict[str, Tool]] = {
     **_built(_BY_GO, "benchmark", "crowd", "kubecheck", "robustness", "tikv"),
     **_built(_BY_GO, "decube-compose"),
     **_built(_SLOW, "critest", "e2e.test", "csi-attacher", "csi-provisioner", "csi-resizer"),
+    **_built(_SLOW, "sample-device-plugin", "test-driver"),
     "controller-runtime's suites": Tool(_file(_PEERS / "bin" / "controller-runtime"), _SLOW),
     **_built(_SLOW, "h2spec", "metrics-server", "prometheus"),
     "promtool": Tool(_program(_PEERS / "bin" / "promtool", "promtool"), "make promtool"),

@@ -21,6 +21,7 @@ def imported(path: Path) -> set[str]:
 BRIDGES = (
     "store/",
     "kit/grpc/transport.py",
+    "kit/grpc/unary_server.py",
     "kit/process/memory.py",
     "objects/cache_compression.py",
     "etcd_clusters/peers/gossip.py",

@@ -35,6 +35,7 @@ _TOOLS: Final = (
 )
 _COREDNS: Final = ROOT / "tools" / "peers" / "programs" / "bin" / "coredns"
 """Of `make programs`. Only specs outside of Conformance run it."""
+_HOST_PATH_MANIFEST: Final = "storage-csi/hostpath/hostpath/csi-hostpath-plugin.yaml"
 _USERS: Final = b"root:x:0:0::/root:/bin/sh\nnobody:x:65534:65534::/:/bin/false\n"
 _GROUPS: Final = b"root:x:0:\nnogroup:x:65534:\n"
 _AGNHOST_USER: Final = b"user-defined-in-image:x:1000:1000::/home:/bin/sh\n"
@@ -121,6 +122,19 @@ class _E2EImages:
             ("RegressionIssue74839", "regression-issue-74839"),
         ):
             add(key, [*shell, layer(_built(name, name))], Entrypoint=[f"/{name}"])
+        self._add_device_drivers(shell)
+
+    def _add_device_drivers(self, shell: Sequence[Descriptor]) -> None:
+        """Add the images that manifests name, with other tags than `manifest.go`."""
+        manifests = self._source / "test/e2e/testing-manifests"
+        for manifest, program, target in (
+            ("sample-device-plugin/sample-device-plugin.yaml", "sample-device-plugin", "plugin"),
+            (_HOST_PATH_MANIFEST, "socket-proxy", "hostpathplugin"),
+        ):
+            name = re.findall(rf"image: (\S+{target}:\S+)", (manifests / manifest).read_text())[0]
+            entries = _built(program, target) | {"var/run": Link("/run")}
+            layers = [*shell, self._store.add_layer(entries)]
+            self._store.add_image(name, layers, {"Entrypoint": [f"/{target}"]})
 
     def _add(self, key: str, layers: Sequence[Descriptor], **config: object) -> list[str]:
         return self._store.add_image(self._names[key], layers, config)

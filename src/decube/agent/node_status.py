@@ -17,13 +17,15 @@ from decube.kube.conditions import find_condition, is_condition_true
 from decube.kube.kinds import NODES
 from decube.kube.metadata import Object, annotations_of, labels_of
 from decube.kube.nodes import LABEL_ARCH, LABEL_OS, node_owner_reference
+from decube.kube.quantities import canonical_quantity
 from decube.kube.resource_lists import is_native_resource
 from decube.kube.version import parse_decube_agent_version
 from decube.kube.volumes import SUPPORTS_LOCAL_VOLUMES
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
+    from decube.agent.devices.types import DeviceCounts
     from decube.agent.events import NodeEventRecorder
     from decube.agent.node_state.problems import NodeProblemTracker, NodeProblemType
     from decube.client.kubernetes.client import KubernetesClient
@@ -84,6 +86,8 @@ class NodeStatusUpdater:
         """Stand in for those of the cached Node until the informer has synced."""
         self.on_node_created: Callable[[], None] = lambda: None
         """Called after the Node was created, so that other writers of it start over."""
+        self.device_counts: Callable[[], Mapping[str, DeviceCounts]] = dict
+        """Returns the resources of device plugins."""
 
     async def register(self) -> None:
         """Create the Node, or update the status of an existing one. Raises `DecubeError`."""
@@ -139,7 +143,7 @@ class NodeStatusUpdater:
         async for _ in self._nodes.changes():
             if not (node := self._cached_node()):
                 self._is_registered = False
-            if not node or _extended_resources_patch(node):
+            if not node or self._has_outdated_extended_resources(node):
                 self._problems.changed.set()
             if node and node.get("spec", {}).get("unschedulable", False) != self._is_unschedulable:
                 self._is_unschedulable = not self._is_unschedulable
@@ -224,7 +228,7 @@ class NodeStatusUpdater:
         node = self._cached_node()
         is_current &= not node or not _plan_address_patch(status["addresses"], node)
         is_current &= status.get("images") == self._reported_images
-        is_current &= not _extended_resources_patch(node)
+        is_current &= not self._has_outdated_extended_resources(node)
         if not is_current or now_s - self._reported_at_s >= _REPORT_INTERVAL_S:
             status |= await read_runtime_handlers_and_features(self._runtime)
             await self._patch_node_status(status, node)
@@ -241,6 +245,16 @@ class NodeStatusUpdater:
         if (node := self._cached_node()) and not labels.items() <= labels_of(node).items():
             await self._api.patch(NODES, "", self._host.name, {"metadata": {"labels": labels}})
 
+    def _has_outdated_extended_resources(self, node: Node) -> bool:
+        devices, status = self.device_counts(), node.get("status", {})
+        if _extended_resources_patch(node).keys() - devices.keys():
+            return True
+        return bool(node) and any(
+            status.get("capacity", {}).get(name) != _format_count(counts.capacity)
+            or status.get("allocatable", {}).get(name) != _format_count(counts.allocatable)
+            for name, counts in devices.items()
+        )
+
     def _cached_node(self) -> Node:
         return self._nodes.objects.get(("", self._host.name), {})
 
@@ -251,6 +265,9 @@ class NodeStatusUpdater:
         """Return the node's status. Unchanged conditions keep their `lastTransitionTime`."""
         now, observed = self._clock.now(), self._cached_node_conditions()
         status = self._host.status(runtime_problems, now)
+        for name, counts in self.device_counts().items():
+            status["capacity"][name] = _format_count(counts.capacity)
+            status["allocatable"][name] = _format_count(counts.allocatable)
         if (images := self._images()) is not None:
             status["images"] = images
         times = new_condition_timestamps(now)
@@ -306,8 +323,8 @@ class NodeStatusUpdater:
         """Patch the Node's status. `node` is the cached Node, {} until the informer has synced."""
         patch: dict[str, object] = {**status}
         kept = _extended_resources_of_older_agent(node)
-        patch["capacity"] = {**status["capacity"], **kept}
-        patch["allocatable"] = {**status["allocatable"], **_extended_resources_patch(node), **kept}
+        patch["capacity"] = {**kept, **status["capacity"]}
+        patch["allocatable"] = {**_extended_resources_patch(node), **kept, **status["allocatable"]}
         patch["nodeInfo"] = {"swap": None, **status["nodeInfo"]}  # It may have been turned off.
         del patch["addresses"]
         path = NODES.path(name=self._host.name, subresource="status")
@@ -340,6 +357,10 @@ class NodeStatusUpdater:
             await self._api.patch(NODES, "", self._host.name, patch, "status")
         except Conflict:
             self._problems.changed.set()
+
+
+def _format_count(count: int) -> str:
+    return canonical_quantity(str(count))  # The API server stores 1000 as `1k`.
 
 
 def _extended_resources_patch(node: Node) -> dict[str, str | None]:

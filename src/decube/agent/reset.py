@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.agent.bootstrap import previous_kubeconfig_path
 from decube.agent.cluster_networks import NETWORKS_FILE, read_saved_network_config
+from decube.agent.devices.types import NODE_FILE as DEVICES_FILE
 from decube.agent.dns.journal import ZONE_FILE
 from decube.agent.monitoring.outbox import OUTBOX_DIRECTORY
 from decube.agent.network.cleanup import remove_pod_network_from_host
@@ -92,6 +93,7 @@ async def reset_node(paths: NodeResetPaths) -> None:
         NODE_NAME_FILE,
         INTERFACES_FILE,
         ZONE_FILE,
+        DEVICES_FILE,
         RESERVED_ADDRESSES_FILE,
     ):
         (paths.data / name).unlink(missing_ok=True)

@@ -33,6 +33,7 @@ version = 2
 [plugins."io.containerd.grpc.v1.cri"]
   sandbox_image = "{image}"
   restrict_oom_score_adj = {restricted}
+{cdi}\
   [plugins."io.containerd.grpc.v1.cri".containerd]
     snapshotter = "{snapshotter}"
   [plugins."io.containerd.grpc.v1.cri".registry]
@@ -66,6 +67,8 @@ state = "{0.state}"
   socket_path = "{0.state}/nri.sock"
 """
 _BIN_DIRS_SINCE: Final = (2, 1)
+_CDI_SINCE: Final = (1, 7)
+"""From 2.0 on, CDI is on by default."""
 _MNT_DETACH: Final = 2
 
 
@@ -99,6 +102,7 @@ def render_config(
         "registries": REGISTRY_CONFIG_PATH,
         "plugins": plugins,
         "image": PAUSE_IMAGE,
+        "cdi": "  enable_cdi = true\n" if version >= _CDI_SINCE else "",
     }
     if version.major < _BIN_DIRS_SINCE[0]:
         return _TEMPLATE_1X.format(**values)

@@ -17,7 +17,8 @@ if TYPE_CHECKING:
     from decube.containers.cgroups import CgroupDriver
 
 _IMAGE_MOUNTS_SINCE: Final = {"containerd": (2, 1), "cri-o": (1, 31)}
-"""The CRI has no flag for this feature."""
+_CDI_SINCE: Final = {"containerd": (1, 7), "cri-o": (1, 28)}
+"""The CRI has no flags for these features."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -25,6 +26,7 @@ class RuntimeFeatures:
     """The features of one runtime handler. `cgroup_driver` is None if the runtime names none."""
 
     cgroup_driver: CgroupDriver | None = None
+    has_cdi: bool = False
     has_image_mounts: bool = False
     has_recursive_read_only_mounts: bool = False
     has_supplemental_groups_policy: bool = False
@@ -39,7 +41,9 @@ def parse_features(
 
     `status` is verbose. containerd needs no `config`: its status has the driver of each handler.
     """
-    drivers = _containerd_cgroup_drivers(json.loads(status.info.get("config", "{}")))
+    settings = json.loads(status.info.get("config", "{}"))
+    drivers = _containerd_cgroup_drivers(settings)
+    has_cdi = _has_cdi(version, settings)
     common_driver: CgroupDriver | None = None
     if config is not None and config.HasField("linux"):
         common_driver = "systemd" if config.linux.cgroup_driver == pb.SYSTEMD else "cgroupfs"
@@ -50,6 +54,7 @@ def parse_features(
     return {
         name: RuntimeFeatures(
             cgroup_driver=drivers.get(name, common_driver),
+            has_cdi=has_cdi,
             has_image_mounts=has_image_mounts,
             has_recursive_read_only_mounts=features.recursive_read_only_mounts,
             has_supplemental_groups_policy=status.features.supplemental_groups_policy,
@@ -58,6 +63,13 @@ def parse_features(
         )
         for name, features in reported.items()
     }
+
+
+def _has_cdi(version: pb.VersionResponse, settings: dict[str, Any]) -> bool:
+    """Return whether the runtime resolves the CDI devices of a container."""
+    since = _CDI_SINCE.get(version.runtime_name)
+    is_new_enough = since is not None and parse_version(version.runtime_version) >= since
+    return is_new_enough and settings.get("enableCDI") is not False
 
 
 def _containerd_cgroup_drivers(config: dict[str, Any]) -> dict[str, CgroupDriver]:

@@ -114,6 +114,7 @@ def container_message(sandbox: SandboxConfig, container: ContainerConfig) -> pb.
         envs=variables,
         mounts=[_to_cri_mount(mount, sandbox.user_namespace) for mount in mounts],
         devices=[_to_cri_device(mount) for mount in container.mounts if mount.is_device],
+        cdi_devices=[pb.CDIDevice(name=name) for name in container.cdi_names],
         labels=container.labels,
         annotations=container.annotations,
         log_path=container.log_name,
@@ -265,7 +266,7 @@ def _to_cri_mount(mount: Mount, user_namespace: IdRange | None) -> pb.Mount:
 
 
 def _to_cri_device(mount: Mount) -> pb.Device:
-    permissions = "mr" if mount.is_read_only else "mrw"
+    permissions = mount.device_permissions or ("mr" if mount.is_read_only else "mrw")
     return pb.Device(container_path=mount.path, host_path=mount.source, permissions=permissions)
 
 

@@ -1,4 +1,4 @@
-"""gRPC calls to the Unix sockets of container runtimes and CSI drivers.
+"""gRPC calls to the Unix sockets of container runtimes, drivers and device plugins.
 
 A call names the types of its request and its response, which identify the method.
 """
@@ -47,10 +47,12 @@ _RESPONSE_BYTES_MAX: Final = 128 * 1024 * 1024
 class SocketClient:
     """Connects at the first call, and again after a restart of the server.
 
-    Calls raise `DecubeError` with the server's message.
+    Calls raise `DecubeError` with the server's message. `service` replaces the full name of their
+    service, for another version of it that has the same messages.
     """
 
-    def __init__(self, socket: Path) -> None:
+    def __init__(self, socket: Path, service: str = "") -> None:
+        self._service = service
         self._socket = socket.absolute()
         self._transport: Transport | None = None
         self._channel: Channel | None = None
@@ -60,7 +62,7 @@ class SocketClient:
         self, request: Message, response_type: type[Response], timeout_s: float = CALL_S_MAX
     ) -> Response:
         """Make a unary call."""
-        call = _build_call(request, response_type, timeout_s)
+        call = self._build_call(request, response_type, timeout_s)
         try:
             transport, channel = await self._ensure_connected(min(timeout_s, _CONNECT_S_MAX))
             response, _ = await transport.unary(channel, call, response_type.FromString)
@@ -72,7 +74,7 @@ class SocketClient:
         self, request: Message, response_type: type[Response]
     ) -> AsyncGenerator[Response]:
         """Yield the responses of a server stream."""
-        call, decode = _build_call(request, response_type, None), response_type.FromString
+        call, decode = self._build_call(request, response_type, None), response_type.FromString
         try:
             transport, channel = await self._ensure_connected(_CONNECT_S_MAX)
             with transport.stream(channel, call, decode, is_bidirectional=False) as stream:
@@ -82,11 +84,25 @@ class SocketClient:
         except RpcError as error:
             raise _translate(error) from error
 
+    async def is_reachable(self) -> bool:
+        """Return whether there is a connection, or one can be made."""
+        try:
+            await self._ensure_connected(_CONNECT_S_MAX)
+        except (RpcError, Closed):
+            return False
+        return True
+
     def close(self) -> None:
         """Close the connection. Running and later calls raise `Closed`."""
         self._is_closed = True
         if self._transport is not None:
             self._transport.close()
+
+    def _build_call(
+        self, request: Message, response_type: type[Message], timeout_s: float | None
+    ) -> Call:
+        path = _method_path(request.DESCRIPTOR, response_type.DESCRIPTOR, self._service)
+        return Call(path, request.SerializeToString(), (), timeout_s, _RESPONSE_BYTES_MAX)
 
     async def _ensure_connected(self, timeout_s: float) -> tuple[Transport, Channel]:
         if self._is_closed:
@@ -115,15 +131,10 @@ def is_deadline_exceeded(error: DecubeError) -> bool:
     return isinstance(cause, RpcError) and cause.code == StatusCode.DEADLINE_EXCEEDED
 
 
-def _build_call(request: Message, response_type: type[Message], timeout_s: float | None) -> Call:
-    path = _method_path(request.DESCRIPTOR, response_type.DESCRIPTOR)
-    return Call(path, request.SerializeToString(), (), timeout_s, _RESPONSE_BYTES_MAX)
-
-
 @cache
-def _method_path(request: Descriptor, response: Descriptor) -> str:
+def _method_path(request: Descriptor, response: Descriptor, service_name: str) -> str:
     (path,) = (
-        f"/{service.full_name}/{method.name}"
+        f"/{service_name or service.full_name}/{method.name}"
         for service in request.file.services_by_name.values()
         for method in service.methods
         if (method.input_type, method.output_type) == (request, response)

@@ -64,8 +64,9 @@ class SecurityOptions:
 class Mount:
     """A bind mount of the host path `source` at `path` in a container.
 
-    `propagation` has the values of `mountPropagation`. With `is_device`, `source` is a block
-    device. With `image`, the runtime mounts that image, or its directory `image_sub_path`, and
+    `propagation` has the values of `mountPropagation`. With `is_device`, `source` is a device node,
+    and `device_permissions`, of the letters r, w and m, may replace `is_read_only`.
+    With `image`, the runtime mounts that image, or its directory `image_sub_path`, and
     `source` is empty. With `needs_relabel`, it gives the files the container's SELinux label.
     """
 
@@ -78,6 +79,7 @@ class Mount:
     image: str = ""
     image_sub_path: str = ""
     needs_relabel: bool = False
+    device_permissions: str = ""
 
 
 class IdRange(NamedTuple):
@@ -136,7 +138,7 @@ class ContainerConfig:
 
     `command` and `arguments` override the image's unless they are empty, and so does `stop_signal`,
     a name such as `SIGRTMIN+3`. The container joins the PID namespace of `target_container_id`, if
-    that is set.
+    that is set. `cdi_names` are devices such as `nvidia.com/gpu=0`, which the runtime resolves.
     """
 
     name: str
@@ -158,6 +160,7 @@ class ContainerConfig:
     stop_signal: str = ""
     security: SecurityOptions = field(default_factory=SecurityOptions)
     target_container_id: str = ""
+    cdi_names: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)

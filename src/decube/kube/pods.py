@@ -37,6 +37,8 @@ SIDECAR_RESTART_POLICY: Final = "Always"
 PREEMPTION_POLICIES: Final = ("PreemptLowerPriority", "Never")
 SYSTEM_CRITICAL_PRIORITY: Final = 2_000_000_000
 """The lowest priority of critical pods, which a kubelet neither rejects nor evicts."""
+DEVICES_UNAVAILABLE: Final = "cannot get its devices"
+"""The start of the message of a container that waits for a device plugin or a DRA driver."""
 
 
 def is_team_pod(pod: Pod) -> bool:

@@ -129,7 +129,7 @@ def _of_pods(spec: dict[str, object], target: Surroundings) -> Iterator[str]:
             if "/" in name and not any(
                 node.get("status", "allocatable", name) for node in target.nodes
             ):
-                yield f"no node offers {name}: there are no device plugins"
+                yield f"no node offers {name}: install its device plugin first"
     for volume in nested(spec, "volumes") or ():
         yield from _of_volume(volume)
         if re.match(r"/(var/)?run/k3s|/var/lib/rancher", nested(volume, "hostPath", "path") or ""):

@@ -106,7 +106,7 @@ def dead_bus(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def shutdown_manager(
     api: KubernetesClient, recorder: NodeEventRecorder, grace_period_s: float
 ) -> NodeShutdownManager:
-    unused: Any = SimpleNamespace(name="one")  # Only pods and a shutdown need more.
+    unused: Any = SimpleNamespace(name="one", devices=SimpleNamespace())  # Only pods need more.
     return NodeShutdownManager(PodManager(api, unused, (), dict), unused, recorder, grace_period_s)
 
 

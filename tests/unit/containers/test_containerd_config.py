@@ -41,6 +41,7 @@ def test_the_first_version_has_one_plugin() -> None:
     pods = plugins(ContainerdVersion(1, 7))["io.containerd.grpc.v1.cri"]
     assert pods["sandbox_image"] == PAUSE_IMAGE
     assert pods["restrict_oom_score_adj"] is True
+    assert pods["enable_cdi"] is True
     assert pods["containerd"]["snapshotter"] == "native"
     assert pods["cni"] == {"conf_dir": "/etc/cni/net.d", "bin_dir": "/usr/lib/cni"}
 

@@ -49,6 +49,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.agent.csi.client import CsiDriverClient
+    from decube.agent.csi.registration import RegisterDevicePlugin
     from decube.agent.csi.volume_spec import CsiVolumeSpec
     from decube.agent.options import AgentOptions
     from decube.agent.references import ClaimWithBoundVolume, PodReferencedObjectReader
@@ -375,6 +376,7 @@ class CsiVolumePlugin:
         api: KubernetesClient,
         references: PodReferencedObjectReader,
         options: AgentOptions,
+        register_device_plugin: RegisterDevicePlugin,
         clock: Clock,
     ) -> None:
         paths, node_writer = CsiDirectoryLayout(options.kubelet), CsiNodeWriter(api, options.name)
@@ -384,7 +386,9 @@ class CsiVolumePlugin:
         except OSError as error:
             _log.warning("CSI drivers in pods cannot mount volumes", error=str(error))
         self.node_writer = node_writer
-        self._drivers = CsiDriverRegistry(paths.registry, node_writer, clock)
+        self._drivers = CsiDriverRegistry(
+            paths.registry, node_writer, register_device_plugin, clock
+        )
         self.volumes = CsiMounter(paths, self._drivers, node_writer, references, clock)
 
     async def run(self) -> None:

@@ -2,12 +2,13 @@
 
 A driver, or its node-driver-registrar sidecar, puts a socket into `plugins_registry`. Like the
 kubelet's plugin manager, the agent asks it for the driver's name and endpoint, and confirms.
+DRA drivers and some device plugins use the same directory, and are passed on.
 """
 
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
@@ -22,7 +23,7 @@ from decube.kube.nodes import node_owner_reference
 from decube.pb.csi import registration_pb2 as pb
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Awaitable, Callable, Mapping
     from pathlib import Path
 
     from decube.client.kubernetes.client import KubernetesClient
@@ -30,12 +31,16 @@ if TYPE_CHECKING:
     from decube.kube.api import CSINodeDriver, CSINodeSpec, Node
     from decube.pb.csi.csi_pb2 import NodeGetInfoResponse
 
+    Unregister = Callable[[], None]
+    RegisterDevicePlugin = Callable[[pb.PluginInfo, Path], Awaitable[Unregister]]
+
 _POLL_INTERVAL_S: Final = 1.0
 _CALL_TIMEOUT_S: Final = 10.0
 """Short, so that one unresponsive driver does not block the others."""
 
 
 _NODE_IDS_ANNOTATION: Final = "csi.volume.kubernetes.io/nodeid"
+_DEVICE_PLUGIN_TYPES: Final = ("DRAPlugin", "DevicePlugin")
 _INT32_MAX: Final = 2**31 - 1
 _log = structlog.get_logger("decube.agent")
 
@@ -59,7 +64,15 @@ class _RegisteredDriver(NamedTuple):
 class CsiDriverRegistry:
     """The CSI drivers that are currently registered."""
 
-    def __init__(self, directory: Path, node_writer: CsiNodeWriter, clock: Clock) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        node_writer: CsiNodeWriter,
+        register_device_plugin: RegisterDevicePlugin,
+        clock: Clock,
+    ) -> None:
+        self._register_device_plugin = register_device_plugin
+        self._device_plugins: dict[_RegistrationSocket, Unregister] = {}
         self._directory = directory
         self._node_writer = node_writer
         self._clock = clock
@@ -96,18 +109,23 @@ class CsiDriverRegistry:
             for plugin in self._plugins.values():
                 if plugin is not None:
                     await plugin.driver.close()
+            for socket in list(self._device_plugins):
+                del self._plugins[socket]
+                self._device_plugins.pop(socket)()
 
     async def _sync_registered_drivers(self) -> None:
         """Register the drivers of new sockets, and unregister those whose socket is gone."""
         present = set(_list_registration_sockets(self._directory))
         for socket in self._plugins.keys() - present:
             gone = self._plugins.pop(socket)
+            if unregister := self._device_plugins.pop(socket, None):
+                unregister()
             if gone is not None:
                 _log.info("a driver is unregistered", driver=gone.name)
                 await gone.driver.close()
         for socket in sorted(present - self._plugins.keys()):
             try:
-                self._plugins[socket] = await _register_driver(socket.path)
+                self._plugins[socket] = await self._register(socket)
             except DecubeError as error:
                 if self._errors.get(socket) != error.message:
                     path = str(socket.path)
@@ -116,6 +134,29 @@ class CsiDriverRegistry:
         self._errors = {
             socket: message for socket, message in self._errors.items() if socket in present
         }
+
+    async def _register(self, socket: _RegistrationSocket) -> _RegisteredDriver | None:
+        """Register what is behind a socket; None if that is no CSI driver. Raises `DecubeError`."""
+        registration = SocketClient(socket.path)
+        try:
+            plugin = await registration.call(pb.InfoRequest(), pb.PluginInfo, _CALL_TIMEOUT_S)
+            endpoint = socket.path.parent / (plugin.endpoint or socket.path)
+            try:
+                if plugin.type == "CSIPlugin":
+                    return await _register_driver(registration, plugin, endpoint)
+                if plugin.type in _DEVICE_PLUGIN_TYPES:
+                    unregister = await self._register_device_plugin(plugin, endpoint)
+                    with ExitStack() as undo:
+                        undo.callback(unregister)
+                        await _notify_registration_status(registration)
+                        undo.pop_all()
+                    self._device_plugins[socket] = unregister
+            except DecubeError as error:
+                await _notify_registration_status(registration, error.message)
+                raise
+        finally:
+            registration.close()
+        return None
 
 
 def _list_registration_sockets(directory: Path) -> list[_RegistrationSocket]:
@@ -128,35 +169,26 @@ def _list_registration_sockets(directory: Path) -> list[_RegistrationSocket]:
     return sockets
 
 
-async def _register_driver(socket: Path) -> _RegisteredDriver | None:
-    """Register the driver behind a socket; None if it is not a CSI plugin. Raises `DecubeError`."""
-    registration = SocketClient(socket)
-
-    async def notify_registration_status(error: str = "") -> None:
-        status = pb.RegistrationStatus(plugin_registered=not error, error=error)
-        await registration.call(status, pb.RegistrationStatusResponse, _CALL_TIMEOUT_S)
-
+async def _register_driver(
+    registration: SocketClient, plugin: pb.PluginInfo, endpoint: Path
+) -> _RegisteredDriver:
+    """Register a CSI driver. Raises `DecubeError`."""
+    if not any(version.lstrip("v").startswith("1.") for version in plugin.supported_versions):
+        raise Invalid(f"{plugin.name} does not support version 1 of CSI", field="version")
+    driver = CsiDriverClient(endpoint)
     try:
-        plugin = await registration.call(pb.InfoRequest(), pb.PluginInfo, _CALL_TIMEOUT_S)
-        if plugin.type != "CSIPlugin":
-            return None
-        if not any(version.lstrip("v").startswith("1.") for version in plugin.supported_versions):
-            message = f"{plugin.name} does not support version 1 of CSI"
-            await notify_registration_status(message)
-            raise Invalid(message, field="version")
-        driver = CsiDriverClient(socket.parent / (plugin.endpoint or socket))
-        try:
-            node_info = await driver.node_get_info(_CALL_TIMEOUT_S)
-            await notify_registration_status()
-        except BaseException as error:
-            await driver.close()
-            if isinstance(error, DecubeError):
-                await notify_registration_status(error.message)
-            raise
-        _log.info("a driver is registered", driver=plugin.name, node=node_info.node_id)
-        return _RegisteredDriver(plugin.name, driver, node_info)
-    finally:
-        registration.close()
+        node_info = await driver.node_get_info(_CALL_TIMEOUT_S)
+        await _notify_registration_status(registration)
+    except BaseException:
+        await driver.close()
+        raise
+    _log.info("a driver is registered", driver=plugin.name, node=node_info.node_id)
+    return _RegisteredDriver(plugin.name, driver, node_info)
+
+
+async def _notify_registration_status(registration: SocketClient, error: str = "") -> None:
+    status = pb.RegistrationStatus(plugin_registered=not error, error=error)
+    await registration.call(status, pb.RegistrationStatusResponse, _CALL_TIMEOUT_S)
 
 
 class CsiNodeWriter:

@@ -135,7 +135,16 @@ def find_insufficient_resources(
 
 def pod_requests_with_pod_count(pod: Pod) -> dict[str, int]:
     """Return a pod's resource requests as integers, plus `pods: 1` for the node's pod limit."""
-    return {**resource_list_to_integers(pod_requests(pod["spec"])), POD_COUNT: 1}
+    requests = resource_list_to_integers(pod_requests(pod["spec"]))
+    for name in resources_served_by_claim(pod):
+        requests.pop(name, None)
+    return {**requests, POD_COUNT: 1}
+
+
+def resources_served_by_claim(pod: Pod) -> set[str]:
+    """Return the extended resources that a pod gets from a DRA driver, not from `allocatable`."""
+    claim = pod.get("status", {}).get("extendedResourceClaimStatus") or {}
+    return {mapping["resourceName"] for mapping in claim.get("requestMappings", ())}
 
 
 def _check_sysctls_allowed(pod: Pod, allowed_unsafe_sysctls: Iterable[str]) -> PodRejection | None:

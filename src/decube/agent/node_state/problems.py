@@ -59,6 +59,11 @@ RESERVATION_DEGRADED: Final = NodeConditionDefinition(
 AGENT_DEGRADED: Final = NodeConditionDefinition(
     "AgentDegraded", "PackageUnchanged", "the agent runs the package that is installed"
 )
+DEVICES_DEGRADED: Final = NodeConditionDefinition(
+    "DevicesDegraded",
+    "DevicesHealthy",
+    "all devices are healthy, and their plugins and drivers run",
+)
 _COMMON_CONDITIONS: Final = (
     NETWORK_DEGRADED,
     PROXY_DEGRADED,
@@ -84,7 +89,7 @@ class NodeProblemTracker:
     def __init__(self, *, owns_network: bool = True) -> None:
         """`owns_network` is False with a third-party CNI plugin, which sets its own conditions."""
         self.owns_network = owns_network
-        self._types = (
+        self._types: tuple[NodeConditionDefinition, ...] = (
             (*_COMMON_CONDITIONS, NETWORK_UNAVAILABLE, POLICY_DEGRADED)
             if owns_network
             else (*_COMMON_CONDITIONS, EXTERNAL_POLICY_DEGRADED)
@@ -92,6 +97,11 @@ class NodeProblemTracker:
         self.messages: dict[NodeProblemType, str] = {}
         self.changed = asyncio.Event()
         """Set on each change, and for other reasons to update the Node. The updater clears it."""
+
+    def add_condition(self, condition: NodeConditionDefinition) -> None:
+        """Report a condition that only some nodes have."""
+        self._types = (*self._types, condition)
+        self.changed.set()
 
     def report(self, problem: NodeProblemType, message: str) -> None:
         """Record a problem of the node, or update the problem's message."""

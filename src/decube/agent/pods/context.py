@@ -32,13 +32,14 @@ from decube.agent.volumes.termination_messages import (
 )
 from decube.kit.errors import Conflict, DecubeError, Internal, NotFound
 from decube.kube.kinds import PODS
-from decube.kube.metadata import key_of, uid_of
+from decube.kube.metadata import key_of, name_of, uid_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
     from decube.agent.csi.mounter import CsiMounter
+    from decube.agent.devices.activation import NodeDevices
     from decube.agent.image_sources import ImageRegistryAndArchiveManager
     from decube.agent.network.host_ports import HostPortController
     from decube.agent.network.pod_cidrs import PodCidrTracker
@@ -80,6 +81,7 @@ class PodWorkerDependencies:
         config: NodeConfig,
         directory: Path,
         csi: CsiMounter,
+        devices: NodeDevices,
         local: LocalPathVolumeManager,
         image_sources: ImageRegistryAndArchiveManager,
     ) -> None:
@@ -95,6 +97,7 @@ class PodWorkerDependencies:
         self.static_pods = static_pods
         self._policies = policies
         self.host_ports = host_ports
+        self.devices = devices
         self.images = ImageManager(runtime, image_sources, self.references, self.events, clock)
         self.volumes = VolumeManager(
             directory,
@@ -235,6 +238,22 @@ class PodWorkerDependencies:
         """Delete a pod from the API after its containers have stopped."""
         with suppress(NotFound, Conflict):
             await force_delete_terminated_pod(self._api, pod)
+
+    async def release_devices(self, pod: Pod) -> None:
+        """Free the devices of a pod that will not run again. Raises `DecubeError`.
+
+        This precedes the removal of the pod's directory, which has the record of them.
+        """
+        if not self.devices.has_devices(pod):
+            return
+        await self.volumes.unmount_volumes(pod)  # Other pods need not wait for a failing driver.
+        try:
+            await self.devices.release(pod)
+        except DecubeError as error:
+            if name_of(pod):  # Of an orphan, only the uid may be known.
+                message = f"Failed to release devices: {error.message}"
+                self.events.record_pod_event(pod, "FailedReleaseDevices", message, is_warning=True)
+            raise
 
     def remove_pod_logs_and_cached_state(self, pod: Pod) -> None:
         """Remove the logs and the in-memory state of a terminated pod."""

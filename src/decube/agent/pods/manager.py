@@ -73,7 +73,8 @@ class PodManager:
         self._allowed_unsafe_sysctls = allowed_unsafe_sysctls
         self._allocatable = allocatable
         self._admission_lock = asyncio.Lock()
-        node.wake_worker = self._wake_pod_worker
+        node.wake_worker = node.devices.wake_pod = self._wake_pod_worker
+        node.devices.list_pods = self.list_admitted_pods
         self._informer = Informer(api, PODS, {"fieldSelector": f"spec.nodeName={node.name}"})
         self._has_synced = False
         """Whether the informer has listed the pods. Until then, no pod counts as orphaned."""
@@ -157,7 +158,8 @@ class PodManager:
         admitted = (
             other.allocated_pod for other in others if other.is_admitted and not other.is_static
         )
-        allocatable = {**self._allocatable(), **extended}
+        devices = {name: str(item.admissible) for name, item in self._node.devices.counts().items()}
+        allocatable = {**self._allocatable(), **extended, **devices}
         return PodAdmitResult(check_pod_fits_resources(pod, admitted, allocatable))
 
     def _select_workers_to_preempt(self, pod: Pod, others: list[PodWorker]) -> list[PodWorker]:

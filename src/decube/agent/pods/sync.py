@@ -42,6 +42,7 @@ from decube.kit.errors import DecubeError, Internal, Unavailable
 from decube.kit.tasks import delay_cancellation
 from decube.kube.metadata import uid_of
 from decube.kube.pods import (
+    DEVICES_UNAVAILABLE,
     init_and_regular_containers,
     pvc_name_of_pod_volume,
     termination_grace_period_s,
@@ -50,6 +51,7 @@ from decube.kube.pods import (
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
+    from decube.agent.devices.types import ContainerDevices
     from decube.agent.pods.context import PodWorkerDependencies
     from decube.agent.pods.resize import PodResizer
     from decube.containers.types import Sandbox, SandboxConfig
@@ -61,6 +63,7 @@ _CREATE_RETRY_AFTER_S: Final = 10.0
 _START_S_MAX: Final = 10.0
 """How long a stop waits for a start. An interrupted one ends a container with `StartError`, and
 can leave the cgroup and the shim of a sandbox behind."""
+_NO_CDI: Final = "the runtime lacks CDI: it needs containerd 2.0, or 1.7 with `enable_cdi = true`"
 _SANDBOX_BACKOFF: Final = "Back-off restarting failed pod sandbox"
 
 
@@ -168,6 +171,8 @@ class PodSyncer:
             self._sandbox_backoff.reset()
         self._raise_if_in_sandbox_backoff(pod)
         await self._set_up_volumes(pod)
+        await self._set_up_devices(pod)
+        self._waiting_reasons.pop(pod["spec"]["containers"][0]["name"], None)
         domain = node.config.networks.cluster_domain
         for message in dns_limit_warnings(pod, node.config.cluster_dns, domain):
             node.events.record_pod_event(pod, "DNSConfigForming", message, is_warning=True)
@@ -225,7 +230,22 @@ class PodSyncer:
             raise self._record_container_start_backoff(
                 pod, name, "ContainerCreating", error
             ) from error
-        self._waiting_reasons.pop(name, None)
+
+    async def _set_up_devices(self, pod: Pod) -> None:
+        """Get a pod's devices, or record an event and raise `ContainerStartError`."""
+        node, name = self._node, pod["spec"]["containers"][0]["name"]
+        for step, reason in (
+            (node.devices.allocate, "FailedAllocateDevices"),
+            (node.devices.prepare_claims, "FailedPrepareDynamicResources"),
+        ):
+            try:
+                await step(pod)
+            except DecubeError as error:
+                failure = Unavailable(f"{DEVICES_UNAVAILABLE}: {error.message}")
+                node.events.record_pod_event(pod, reason, failure.message, is_warning=True)
+                raise self._record_container_start_backoff(
+                    pod, name, "ContainerCreating", failure
+                ) from error
 
     async def _start_container(
         self, pod: Pod, action: StartContainerAction, state: PodRuntimeState, sandbox: Sandbox
@@ -322,7 +342,19 @@ class PodSyncer:
         context = ContainerMountContext(environment, features, running, attempt)
         mounts = await node.volumes.prepare_container_mounts(pod, container, context)
         target_id = _ephemeral_container_target_id(action.target_container_name, state)
-        return ResolvedContainerEnvAndMounts(environment, mounts, target_id, image_user)
+        devices = await self._prepare_container_devices(pod, container)
+        return ResolvedContainerEnvAndMounts(environment, mounts, target_id, image_user, devices)
+
+    async def _prepare_container_devices(self, pod: Pod, container: Container) -> ContainerDevices:
+        """Return a container's devices. Raises `PodConfigError` or `DecubeError`."""
+        try:
+            devices = await self._node.devices.prepare_container(pod, container)
+        except DecubeError as error:
+            raise PodConfigError(f"{DEVICES_UNAVAILABLE}: {error.message}") from error
+        # A runtime without CDI ignores the names, and the container would run without devices.
+        if devices.cdi_names and not (await self._node.runtime.features()).has_cdi:
+            raise PodConfigError(f"{DEVICES_UNAVAILABLE}: {_NO_CDI}")
+        return devices
 
     async def _resolve_environment(self, pod: Pod, container: Container) -> dict[str, str]:
         """Resolve a container's environment, or return the last one if the API server is down."""

@@ -147,6 +147,7 @@ class TerminatingPodSyncer:
         if request is not None and request.is_temporary and not worker.is_deleted:
             await node.volumes.unmount_volumes(worker.pod)
             return
+        await node.release_devices(worker.pod)
         await node.volumes.tear_down(worker.pod)
         self._status.set_final_runtime_state(state)
 

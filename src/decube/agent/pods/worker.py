@@ -308,8 +308,10 @@ class PodWorker:
             if delay_s := status_delay_for_kubectl_attach_s(self.pod, state, node.now_ns()):
                 return delay_s
             await self._status.update_status_and_wait(state)
-            if is_terminal(self.pod) and not self.is_static:
-                await node.volumes.tear_down(self.pod)
+            if is_terminal(self.pod):
+                await node.release_devices(self.pod)
+                if not self.is_static:
+                    await node.volumes.tear_down(self.pod)
             return await self._cache_api_objects_for_restart_while_idle(state, plan.requeue_after_s)
         # Actions are slow, so the status that the previous sync produced is written meanwhile.
         self._status.queue_status_update(state)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
+from decube.agent.devices.types import ContainerDevices
 from decube.agent.node_state.admission import normalize_sysctl
 from decube.agent.references import PodConfigError
 from decube.agent.runtime.dns import pod_dns_config, pod_hostname
@@ -99,12 +100,13 @@ def sandbox_config(
 
 
 class ResolvedContainerEnvAndMounts(NamedTuple):
-    """A container's resolved env vars, mounts, target container and image user, for its config."""
+    """A container's resolved env vars, mounts, target container, image user and devices."""
 
     environment: Mapping[str, str]
     mounts: tuple[Mount, ...]
     target_container_id: str = ""
     image_user: str = ""
+    devices: ContainerDevices = ContainerDevices()
 
 
 def container_config(
@@ -115,7 +117,9 @@ def container_config(
     memory_bytes: int,
 ) -> ContainerConfig:
     """Return the CRI configuration for starting a container, like `generateContainerConfig`."""
-    environment = inputs.environment
+    # What the pod's spec says overrides a device plugin, as with the kubelet.
+    devices, paths = inputs.devices, {mount.path for mount in inputs.mounts}
+    environment = {**devices.environment, **inputs.environment}
     name, attempt = container["name"], next_container_restart_count(previous)
     has_exited = previous is not None and previous.state == "exited"
     failures = (
@@ -131,7 +135,8 @@ def container_config(
         arguments=_expand_env_vars_in_args(container.get("args"), environment),
         working_directory=container.get("workingDir", ""),
         environment=environment,
-        mounts=inputs.mounts,
+        mounts=(*(mount for mount in devices.mounts if mount.path not in paths), *inputs.mounts),
+        cdi_names=devices.cdi_names,
         labels={
             CONTAINER_NAME_LABEL: name,
             POD_NAME_LABEL: name_of(pod),
@@ -139,6 +144,7 @@ def container_config(
             POD_UID_LABEL: uid_of(pod),
         },
         annotations={
+            **devices.annotations,
             FAILURES_ANNOTATION: str(failures),
             GRACE_PERIOD_ANNOTATION: str(termination_grace_period_s(pod)),
             IMAGE_ANNOTATION: container["image"],
@@ -194,8 +200,6 @@ def verify_container_features_supported(container: Container) -> None:
 
 
 def _unsupported_container_fields(container: Container) -> Iterator[str]:
-    if container.get("resources", {}).get("claims"):
-        yield "resources.claims"
     for rule in container.get("restartPolicyRules", ()):
         if rule.get("action") not in RESTART_ACTIONS:
             yield f"the action {rule.get('action')} of restartPolicyRules"

@@ -41,7 +41,10 @@ if TYPE_CHECKING:
         VolumeMountStatus,
     )
 
-_PRESERVED_FIELDS: Final = ("startTime", "qosClass", "conditions", "nominatedNodeName")
+_PRESERVED_FIELDS: Final = (
+    *("startTime", "qosClass", "conditions", "nominatedNodeName"),
+    *("resourceClaimStatuses", "extendedResourceClaimStatus"),
+)
 """The fields that are copied from the old status, because they are set once or by others."""
 _PRESERVED_TERMINAL_FIELDS: Final = (*_PRESERVED_FIELDS, "reason", "message")
 _RESTARTING_ALL: Final = WaitingReason("RestartingAllContainers", "")

@@ -4,6 +4,7 @@
     pods/UID/hosts                               /etc/hosts
     pods/UID/messages/CONTAINER.ATTEMPT          a termination message
     pods/UID/allocation.json                     the resources that the pod has been allocated
+    pods/UID/devices.json                        its devices and prepared claims
     volume-subpaths/UID/CONTAINER/INDEX          the bind mount of a `subPath`
 
 The mount table is the only record of what is mounted, so any agent can clean up after any other.

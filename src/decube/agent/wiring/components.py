@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.agent.csi.mounter import CsiVolumePlugin
+from decube.agent.devices.activation import NodeDevices
 from decube.agent.eviction import (
     NodePressureTracker,
 )
@@ -74,7 +75,8 @@ class AgentComponents:
         references = PodReferencedObjectReader(
             api, self.services.services, host.allocatable(), clock
         )
-        self.csi = CsiVolumePlugin(api, references, options, clock)
+        self.devices = NodeDevices(api, options, problems, clock)
+        self.csi = CsiVolumePlugin(api, references, options, self.devices.register_plugin, clock)
         self.local_volumes = LocalPathVolumeManager(api, options.name, options.data, problems)
         self.image_sources = ImageRegistryAndArchiveManager(api, runtime, options, problems, clock)
         self.node = PodWorkerDependencies(
@@ -91,6 +93,7 @@ class AgentComponents:
             config=config,
             directory=options.data,
             csi=self.csi.volumes,
+            devices=self.devices,
             local=self.local_volumes,
             image_sources=self.image_sources,
         )
@@ -159,6 +162,7 @@ class AgentComponents:
             events=node.events,
             images=lambda: self.collector.status_images,
         )
+        self.node_status.device_counts = self.devices.counts
         self.node_status.on_node_created = self.csi.node_writer.invalidate_last_written_state
 
     def _images_exempt_from_gc(self) -> set[str]:

@@ -81,6 +81,7 @@ def background_tasks(
         "package": partial(installed_package().watch, partial(_report_package_problem, agent)),
         "streams": PodStreamingServer(servers, node, agent.kubelet_api, backups).run,
         "backups": backups.run,
+        "devices": agent.devices.run,
         **_storage_tasks(agent),
         **_image_tasks(agent),
         **_monitoring_tasks(agent),

@@ -235,11 +235,33 @@ def _diagnose_container(
         if status.get("image", "").startswith(f"{REGISTRY}/") and "not found" in detail:
             step = f"push the image with `decube images push -n {namespace_of(pod)}`"
         return Finding(subject, "ImagePullFailed", message, step)
+    if finding := _diagnose_devices(pod, status, detail):
+        return finding
     if reason not in (*_STARTING, "CrashLoopBackOff"):
         message = f"cannot start its {_container_display_name(pod, status)}: {detail}"
         finding = Finding(subject, reason, message, "correct the pod's spec, or what it refers to")
         return finding.with_cause(lambda: _diagnose_missing_secret_or_config_map(view, pod, detail))
     return _diagnose_container_exit(view, pod, status, is_looping=reason == "CrashLoopBackOff")
+
+
+def _diagnose_devices(pod: Pod, status: ContainerStatus, waiting_message: str) -> Finding | None:
+    """Return a finding if a container waits for devices, or fails and has an unhealthy one."""
+    subject = DiagnosedObjectRef.from_object(kinds.PODS, pod)
+    node = pod["spec"].get("nodeName")
+    if waiting_message.startswith(pods.DEVICES_UNAVAILABLE):
+        step = f"check the device plugin or DRA driver on {node}; see `decube manual devices`"
+        return Finding(subject, "DevicesUnavailable", waiting_message, step)
+    has_succeeded = status.get("state", {}).get("terminated", {}).get("exitCode") == 0
+    if status.get("ready") or has_succeeded:
+        return None
+    for resource in status.get("allocatedResourcesStatus", ()):
+        for device in resource.get("resources", ()):
+            if device.get("health") == "Unhealthy":
+                message = f"has the unhealthy device {device['resourceID']} of {resource['name']}"
+                message = ": ".join(filter(None, (message, device.get("message"))))
+                step = f"repair the device on {node}, or delete the pod so that it gets another"
+                return Finding(subject, "DeviceUnhealthy", message, step)
+    return None
 
 
 def _container_display_name(pod: Pod, status: ContainerStatus) -> str:

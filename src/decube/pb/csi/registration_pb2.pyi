@@ -46,7 +46,7 @@ class PluginInfo(_message.Message):
     ENDPOINT_FIELD_NUMBER: _builtins.int
     SUPPORTED_VERSIONS_FIELD_NUMBER: _builtins.int
     type: _builtins.str
-    """CSIPlugin, or another kind that the agent does not know."""
+    """CSIPlugin, DRAPlugin or DevicePlugin."""
     name: _builtins.str
     endpoint: _builtins.str
     """The socket of the driver itself; empty if it is the same."""

@@ -25,6 +25,6 @@ async def test_a_stale_node_does_not_reject_a_pod(stored: str, reason: str | Non
     }
     api = AsyncMock()
     api.get.return_value = {"status": {"allocatable": {LICENCE: stored}}}
-    manager = PodManager(api, Mock(), (), lambda: {LICENCE: "1"})
+    manager = PodManager(api, Mock(devices=Mock(counts=dict)), (), lambda: {LICENCE: "1"})
     rejection, _ = await manager._admit_pod(Mock(pod=pod, allocated_pod=pod, is_static=False))
     assert (rejection and rejection.reason) == reason

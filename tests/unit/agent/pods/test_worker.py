@@ -11,6 +11,7 @@ from unittest.mock import AsyncMock, MagicMock
 import pytest
 from tests.unit.agent.runtime.test_plan import HEALTHY, NOW_NS, instance, sandbox
 
+from decube.agent.devices.types import ContainerDevices
 from decube.agent.pods.context import PodWorkerDependencies
 from decube.agent.pods.termination import PodKillRequest
 from decube.agent.pods.worker import PodWorker
@@ -44,6 +45,9 @@ class Lab:
             "spec": {"containers": [self.container]},
         }
         node = self.node = MagicMock(clock=SystemClock(), waiting_reasons={}, now_ns=lambda: NOW_NS)
+        self.node.devices = AsyncMock(add_health_to_status=MagicMock())
+        self.node.devices.prepare_container.return_value = ContainerDevices()
+        self.node.release_devices = AsyncMock()
         for name in (
             "runtime",
             "volumes",

@@ -171,15 +171,9 @@ def test_pods_ask_the_servers_of_systemd_themselves(tmp_path: Path) -> None:
     assert (result.servers, result.searches) == (("10.0.0.2",), ("a.example", "b.example"))
 
 
-@pytest.mark.parametrize(
-    ("target", "name"),
-    [
-        (pod({"resources": {"claims": [{"name": "gpu"}]}}), "resources.claims"),
-        (pod({"restartPolicyRules": [{"action": "Reboot"}]}), "action Reboot"),
-    ],
-)
-def test_unsupported_settings_are_named(target: Pod, name: str) -> None:
-    with pytest.raises(PodConfigError, match=name):
+def test_unsupported_settings_are_named() -> None:
+    target = pod({"restartPolicyRules": [{"action": "Reboot"}]})
+    with pytest.raises(PodConfigError, match="action Reboot"):
         verify_container_features_supported(target["spec"]["containers"][0])
 
 

@@ -54,7 +54,7 @@ class Node:
         self.clock = clock = ManualClock()
         paths, writer = CsiDirectoryLayout(root), CsiNodeWriter(api, "one")
         paths.create_directories()
-        self.registry = CsiDriverRegistry(paths.registry, writer, clock)
+        self.registry = CsiDriverRegistry(paths.registry, writer, AsyncMock(), clock)
         references = PodReferencedObjectReader(api, unused, {}, clock)
         csi = CsiMounter(paths, self.registry, writer, references, clock)
         self.volumes = VolumeManager(

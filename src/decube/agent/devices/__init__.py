@@ -1,0 +1,1 @@
+"""Gives pods the devices of device plugins and of DRA drivers (design note 0091)."""
