@@ -17,6 +17,7 @@ from tools.ports import free_port
 from tools.servers import ROOT, EtcdProcess, NodeProcess, ServerProcess
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
     from pathlib import Path
     from typing import Self
 
@@ -38,8 +39,15 @@ class ControlPlane:
     """
 
     def __init__(
-        self, directory: Path, *stores: EtcdProcess | NodeProcess, node_timeout: str = "50s"
+        self,
+        directory: Path,
+        *stores: EtcdProcess | NodeProcess,
+        node_timeout: str = "50s",
+        features: Sequence[str] = (),
     ) -> None:
+        """`features` are alpha feature gates to enable, together with the alpha APIs."""
+        gates = [f"--feature-gates={name}=true" for name in features]
+        api_options = [*gates, "--runtime-config=api/alpha=true"] if gates else []
         stores = stores or (EtcdProcess(directory),)
         self.kubeconfigs = [directory / f"kubeconfig{n or ''}" for n in range(len(stores))]
         self.kubeconfig = self.kubeconfigs[0]
@@ -47,7 +55,10 @@ class ControlPlane:
         accounts, certificates = directory / "accounts.key", directory / "certificates"
         self._servers = (
             *stores,
-            *map(_api_server, self.kubeconfigs, stores),
+            *(
+                _api_server(kubeconfig, store, *api_options)
+                for kubeconfig, store in zip(self.kubeconfigs, stores, strict=True)
+            ),
             _Program(
                 directory,
                 "kube-controller-manager",
@@ -57,6 +68,7 @@ class ControlPlane:
                 f"--node-monitor-grace-period={node_timeout}",
                 f"--service-account-private-key-file={accounts}",
                 f"--root-ca-file={certificates}/kube-apiserver/apiserver.crt",
+                *gates,
                 *_UNLIMITED,
             ),
             _Program(
@@ -65,6 +77,7 @@ class ControlPlane:
                 free_port(),
                 f"--kubeconfig={self.kubeconfig}",
                 "--leader-elect=false",
+                *gates,
                 *_UNLIMITED,
             ),
         )
@@ -106,7 +119,7 @@ class _Program(ServerProcess):
         self.tls.check_hostname, self.tls.verify_mode = False, ssl.CERT_NONE
 
 
-def _api_server(kubeconfig: Path, store: EtcdProcess | NodeProcess) -> _Program:
+def _api_server(kubeconfig: Path, store: EtcdProcess | NodeProcess, *options: str) -> _Program:
     """Return a kube-apiserver on a free port, and write its kubeconfig."""
     directory, port = kubeconfig.parent, free_port()
     kubeconfig.write_text(json.dumps(_kubeconfig(f"https://127.0.0.1:{port}")))
@@ -123,6 +136,7 @@ def _api_server(kubeconfig: Path, store: EtcdProcess | NodeProcess) -> _Program:
         "--service-account-issuer=https://kubernetes.default.svc",
         f"--service-account-signing-key-file={directory}/accounts.key",
         f"--service-account-key-file={directory}/accounts.key",
+        *options,
     )
 
 

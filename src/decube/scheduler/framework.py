@@ -224,9 +224,9 @@ def _add_device_rejections(
     earlier: FilterDiagnosis, pod: PodInfo, devices: DeviceFit
 ) -> FilterDiagnosis:
     rejections = devices.rejections
-    if devices.message:
-        rejections = (new_unresolvable_rejection(devices.message, earlier.exists),)
-    message = earlier.pre_filter_message or devices.message
+    errors = (item.reason for item in devices.selector_errors if item.nodes & earlier.feasible)
+    if message := earlier.pre_filter_message or devices.message or next(errors, ""):
+        rejections = (new_unresolvable_rejection(message, earlier.exists),)
     diagnosis = _run_filter_plugins([lambda _: rejections], pod, earlier)
     return diagnosis._replace(pre_filter_message=message, has_devices=True)
 

@@ -82,6 +82,11 @@ class DeviceFit:
     choices: dict[int, tuple[_Variant, list[Pick]]] = field(default_factory=dict)
     """By the row of each feasible node."""
 
+    @property
+    def selector_errors(self) -> Rejections:
+        """The nodes where a selector failed. One that passes the other filters stops the pod."""
+        return tuple(item for item in self.rejections if ": CEL " in item.reason)
+
 
 class DynamicResourcesPlugin:
     """Filters and scores nodes by a pod's claims, and allocates, reserves and releases them."""
