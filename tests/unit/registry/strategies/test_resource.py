@@ -67,21 +67,16 @@ async def test_a_driver_reports_only_on_the_devices_of_its_node() -> None:
                 raise Denied("not in the role")
 
     async with registry_with_admission(DriverRole()) as registry:
-        account = {"metadata": {"name": "default", "namespace": "default"}}
-        await registry.create(SERVICE_ACCOUNTS, account, WriteOptions())
         drivers = {}
         for node in "ab":
-            spec = {"nodeName": node, "containers": [{"name": "a", "image": "a"}]}
-            pod = {"metadata": {"name": node, "namespace": "default"}, "spec": spec}
-            await registry.create(PODS, pod, WriteOptions())
-            extra = (("authentication.kubernetes.io/pod-name", (node,)),)
+            extra = (("authentication.kubernetes.io/node-name", (node,)),)
             name = "system:serviceaccount:default:default"
             drivers[node] = User(name=name, method="certificate", extra=extra)
         await registry.create(RESOURCE_CLAIMS, new_claim("a"), WriteOptions())
         with pytest.raises(StatusError, match="resourceclaims/binding"):
             await set_status(registry, drivers["a"], allocation=ALLOCATION)
         await set_status(registry, allocation=ALLOCATION)
-        with pytest.raises(StatusError, match="resourceclaims/driver"):
+        with pytest.raises(StatusError, match="is forbidden: .* cannot arbitrary-node:update"):
             await set_status(registry, drivers["b"], allocation=ALLOCATION, devices=[DEVICE])
         await set_status(registry, drivers["a"], allocation=ALLOCATION, devices=[DEVICE])
 

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
-from decube.access.permissions import Attributes, Permission
+from decube.access.permissions import Attributes, Permission, denial_message
 from decube.kit.errors import Denied, Unauthenticated
-from decube.kube.errors import invalid
+from decube.kube.errors import forbidden, invalid
 from decube.kube.field_errors import FieldErrorList
-from decube.kube.kinds import NAMESPACES, PODS, RESOURCE_CLAIM_TEMPLATES, RESOURCE_CLAIMS
+from decube.kube.kinds import NAMESPACES, RESOURCE_CLAIM_TEMPLATES, RESOURCE_CLAIMS
 from decube.kube.node_affinity import NodeSelectorMatcher
 from decube.kube.resource_claims import (
     ADMIN_ACCESS_LABEL,
@@ -43,8 +43,7 @@ async def validate_resource_claim_writer(
             label = f"the `{ADMIN_ACCESS_LABEL}: true` label on the containing namespace"
             errors.forbidden(path, f"admin access to devices requires {label}")
     if attributes.options.subresource == "status" and user is not None:
-        node = await _node_of_service_account(user, listers)
-        _authorize_status_change(attributes, user, node, guard, errors)
+        _authorize_status_change(attributes, user, guard, errors)
     if errors:
         raise invalid(kind, attributes.name, errors)
 
@@ -64,45 +63,46 @@ def _path_of_new_admin_access(attributes: AdmissionAttributes, new: Object) -> s
 
 
 def _authorize_status_change(
-    attributes: AdmissionAttributes, user: User, node: str, guard: Guard, errors: FieldErrorList
+    attributes: AdmissionAttributes, user: User, guard: Guard, errors: FieldErrorList
 ) -> None:
     """Like `AuthorizedForBinding` and `AuthorizedForDeviceStatus`."""
     new, old = ((claim or {}).get("status", {}) for claim in (attributes.new, attributes.old))
     verb = "patch" if attributes.options.is_patch or attributes.options.is_applied else "update"
 
-    def allows(verb: str, subresource: str, namespace: str = "", name: str = "") -> bool:
+    def denial(verb: str, subresource: str, namespace: str = "", name: str = "") -> str:
         permission = Permission(cast("Verb", verb), f"resourceclaims/{subresource}", RESOURCE_GROUP)
+        action = Attributes(permission, namespace, name)
         try:
-            guard.check(user, Attributes(permission, namespace, name))
+            guard.check(user, action)
         except (Denied, Unauthenticated):
-            return False
-        return True
+            return forbidden(RESOURCE_CLAIMS, name, denial_message(user.name, action)).message
+        return ""
 
     is_rebound = any(new.get(field) != old.get(field) for field in ("allocation", "reservedFor"))
-    if is_rebound and not allows(verb, "binding"):
-        needed = f'resource="resourceclaims/binding", verb="{verb}" permission'
+    if is_rebound and (reason := denial(verb, "binding")):
+        needed = f'resource="resourceclaims/binding", verb="{verb}" permission: {reason}'
         errors.forbidden(
             "status", f"changing status.allocation or status.reservedFor requires {needed}"
         )
     if "allocation" not in new:
         return  # The reports of the drivers go with the allocation.
     verbs = [f"arbitrary-node:{verb}"]
-    if NodeSelectorMatcher(new["allocation"].get("nodeSelector", {})).node_names == [node]:
+    nodes = NodeSelectorMatcher(new["allocation"].get("nodeSelector", {})).node_names
+    if nodes == [_node_of_service_account(user)]:
         verbs.insert(0, f"associated-node:{verb}")
     before, after = old.get("devices") or [], new.get("devices") or []
     changed = [report for report in before + after if (report in before) != (report in after)]
     for driver in sorted({report.get("driver", "") for report in changed}):
-        if not any(allows(name, "driver", attributes.namespace, driver) for name in verbs):
+        reasons = [denial(name, "driver", attributes.namespace, driver) for name in verbs]
+        if all(reasons):
             needed = f'resource="resourceclaims/driver", verb="[{" ".join(verbs)}]" permission'
             errors.forbidden(
-                "status.devices", f'changing status.devices requires {needed} for "{driver}"'
+                "status.devices", f"changing status.devices requires {needed}: {reasons[0]}"
             )
 
 
-async def _node_of_service_account(user: User, listers: ObjectLister) -> str:
-    """Return the node of the pod to which a user's token is bound, or ""."""
-    pods = dict(user.extra).get("authentication.kubernetes.io/pod-name")
-    if not pods or not user.name.startswith("system:serviceaccount:"):
-        return ""
-    pod = await listers.get_from_cache_or_store(PODS, user.name.split(":")[2], pods[0])
-    return pod["spec"].get("nodeName", "") if pod else ""
+def _node_of_service_account(user: User) -> str:
+    """Return the node that a service account's token names, or ""."""
+    nodes = dict(user.extra).get("authentication.kubernetes.io/node-name", ())
+    is_account = user.name.startswith("system:serviceaccount:")
+    return nodes[0] if is_account and len(nodes) == 1 else ""
