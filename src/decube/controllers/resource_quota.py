@@ -21,7 +21,7 @@ from decube.controllers.runtime.plan import ReconcilePlan, Step, plan_status_upd
 from decube.controllers.runtime.watches import Watch, map_to_all_objects_in_namespace
 from decube.kube.api import ResourceQuota, ResourceQuotaStatus
 from decube.kube.errors import StatusError
-from decube.kube.kinds import RESOURCE_QUOTAS, ResourceKind
+from decube.kube.kinds import DEVICE_CLASSES, PODS, RESOURCE_CLAIMS, RESOURCE_QUOTAS, ResourceKind
 from decube.kube.metadata import AnyObject, key_of, namespace_of
 from decube.kube.quantities import Quantity, parse_quantity
 from decube.kube.resource_lists import (
@@ -36,6 +36,7 @@ from decube.model.namespace_content import JOB_BYTES, NamespaceContent
 from decube.registry.quotas.evaluator import (
     EVALUATED_KINDS,
     ObjectScopes,
+    extended_resource_usage_of_claim,
     is_quota_resource_evaluated,
     matches_scopes,
     object_count_usage,
@@ -102,6 +103,20 @@ def _count_objects_by_quota_usage(
     return charges
 
 
+def _extended_resource_usage_of_claims(namespace: str, snapshot: CacheSnapshot) -> ResourceList:
+    """It depends on classes and pods, so the index cannot have it."""
+    usage: ResourceList = {}
+    claims = list(snapshot.list_undecoded_objects(RESOURCE_CLAIMS, namespace))
+    classes = list(snapshot.list_all_objects(DEVICE_CLASSES)) if claims else []
+    for claim in claims:
+        owner, pod = claim.controller_reference, None
+        if owner is not None and owner.kind == PODS.kind:
+            pod = snapshot.get(PODS, namespace, owner.name)
+        devices = extended_resource_usage_of_claim(claim.decode(), classes, pod, snapshot.now)
+        usage = add_resources(usage, devices)
+    return usage
+
+
 class ResourceQuotaController(Controller[ResourceQuota]):
     """Recomputes `status.used` of a ResourceQuota from its namespace, like `syncResourceQuota`."""
 
@@ -111,6 +126,7 @@ class ResourceQuotaController(Controller[ResourceQuota]):
         Watch(evaluated, map_to_all_objects_in_namespace(RESOURCE_QUOTAS))
         for evaluated in EVALUATED_KINDS
     )
+    reads = (DEVICE_CLASSES,)
     debounce_s_min = 0.05  # Each admitted pod changes the quota too.
 
     def __init__(self, caches: WatchCacheManager, content: NamespaceContent | None = None) -> None:
@@ -194,6 +210,9 @@ class ResourceQuotaController(Controller[ResourceQuota]):
                     name: Quantity(nano * count, family) for name, (nano, family) in charge.usage
                 }
                 used = add_resources(used, total)
+        has_extended = any(name.startswith("requests.") and "/" in name for name in hard)
+        if has_extended and matches_scopes(quota, ()):
+            used = add_resources(used, _extended_resource_usage_of_claims(namespace, snapshot))
         if not spec.get("scopes") and not spec.get("scopeSelector"):
             used = add_resources(used, self._object_count_usage_in_namespace(namespace))
             used |= self._usage_of_jobs(quota)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from typing import TYPE_CHECKING, Final, cast
 
 from decube.kube.taints import tolerates_taint
@@ -21,6 +22,7 @@ IMPLICIT_RESOURCE_PREFIX: Final = "deviceclass.resource.kubernetes.io/"
 """With the name of a DeviceClass, an extended resource that this class provides."""
 DEVICES_PER_CLAIM_MAX: Final = 32
 CONSUMERS_MAX: Final = 256
+_POD_NAME_LENGTH_MAX: Final = 35
 
 
 def resource_claim_names_of_pod(pod: Pod) -> list[str]:
@@ -33,6 +35,19 @@ def resource_claim_names_of_pod(pod: Pod) -> list[str]:
     )
     names = (source.get("resourceClaimName") for source in sources)
     return list(dict.fromkeys(filter(None, names)))
+
+
+def extended_claim_name(pod_name: str, pod_uid: str) -> str:
+    """Return the name of a pod's generated claim. It is fixed, so no retry creates a second one."""
+    suffix = hashlib.sha256(pod_uid.encode()).hexdigest()[:8]
+    return f"{pod_name[:_POD_NAME_LENGTH_MAX].rstrip('.-')}-extended-resources-{suffix}"
+
+
+def extended_claim_name_of_pod(pod: Pod) -> str:
+    """Return the claim that serves a pod's extended resources, or would be generated for them."""
+    status, metadata = pod.get("status", {}), pod["metadata"]
+    name = status.get("extendedResourceClaimStatus", {}).get("resourceClaimName")
+    return name or extended_claim_name(metadata["name"], metadata["uid"])
 
 
 def device_requests_of(spec: Object) -> Iterator[tuple[str, Object]]:

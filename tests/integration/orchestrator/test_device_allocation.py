@@ -18,8 +18,9 @@ from tests.support.orchestrator.devices import (
 from tests.support.orchestrator.sample_objects import kind_named
 from tests.support.store.backends import embedded
 
+from decube.kube.errors import StatusError
 from decube.kube.kinds import PODS
-from decube.kube.resource_claims import allocated_devices_of, consumers_of
+from decube.kube.resource_claims import IMPLICIT_RESOURCE_PREFIX, allocated_devices_of, consumers_of
 from decube.registry.options import DeleteOptions, WriteOptions
 from decube.scheduler.pod_info import GROUP_LABEL, GROUP_SIZE_LABEL
 
@@ -240,6 +241,33 @@ async def test_the_quota_of_a_class_limits_its_extended_resource(plane: ControlP
     await waits(plane, "exceeded quota")
     await plane.create(with_limit(new_pod("small"), 1))
     await plane.until(lambda: nodes(plane) == {"small": "a"}, "the small pod is bound")
+
+
+async def test_the_quota_of_an_extended_resource_counts_each_device_once(
+    plane: ControlPlane,
+) -> None:
+    """Explicit claims were not counted, so a team could take more devices than its quota."""
+
+    async def until_used(count: int) -> None:
+        used = dict.fromkeys(hard, str(count))
+        await plane.until(
+            lambda: any(item["status"].get("used") == used for item in plane.all("ResourceQuota")),
+            f"{count} devices are used",
+        )
+
+    await add_node(plane, "a", "one", "two", "three", "four")
+    hard = {f"requests.{RESOURCE}": "3", f"requests.{IMPLICIT_RESOURCE_PREFIX}gpu": "9"}
+    metadata = {"name": "devices", "namespace": "default"}
+    await plane.create({"kind": "ResourceQuota", "metadata": metadata, "spec": {"hard": hard}})
+    await until_used(0)
+    await plane.create(with_limit(new_pod("extended"), 2))
+    await plane.until(lambda: nodes(plane) == {"extended": "a"}, "the pod is bound")
+    await plane.create(new_claim("fits"))
+    with pytest.raises(StatusError, match=f"exceeded quota: devices, .*requests.{RESOURCE}=1"):
+        await plane.create(new_claim("exceeds"))
+    await until_used(3)
+    await remove(plane, "extended")
+    await until_used(1)
 
 
 async def test_a_no_execute_taint_evicts_the_pods_that_do_not_tolerate_it(

@@ -13,13 +13,15 @@ from weakref import WeakValueDictionary
 from decube.kit.offload import offload
 from decube.kube.errors import forbidden
 from decube.kube.kinds import (
+    DEVICE_CLASSES,
     LIMIT_RANGES,
     PERSISTENT_VOLUME_CLAIMS,
     PODS,
+    RESOURCE_CLAIMS,
     RESOURCE_QUOTAS,
     SERVICES,
 )
-from decube.kube.metadata import Object, is_terminating, key_of, name_of, namespace_of
+from decube.kube.metadata import Object, controller_of, is_terminating, key_of, name_of, namespace_of
 from decube.kube.node_users import node_name_of_user
 from decube.kube.pods import init_and_regular_containers
 from decube.kube.resource_lists import (
@@ -39,6 +41,7 @@ from decube.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.registry.quotas.evaluator import (
     EVALUATED_KINDS,
     ObjectScopes,
+    extended_resource_usage_of_claim,
     matches_scopes,
     object_count_usage,
     quota_resource_names_for_kind,
@@ -252,9 +255,22 @@ class QuotaEnforcer:
         total_weight, usages = 0, []
         for write in writes:
             weight = await _estimate_quota_evaluation_cpu_cost(write.kind, write.item)
-            usages.append(await offload(weight, _requested_quota_usage, write, self._clock.now()))
+            usage = await offload(weight, _requested_quota_usage, write, self._clock.now())
+            if write.kind is RESOURCE_CLAIMS and write.old is None:
+                total = usage.total | await self._extended_resource_usage(write.item)
+                usage = usage._replace(total=total, increase=total)
+            usages.append(usage)
             total_weight += weight
         return total_weight, usages
+
+    async def _extended_resource_usage(self, claim: Object) -> ResourceList:
+        if (listers := self._listers) is None:
+            return {}
+        classes, owner = await listers.list_objects(DEVICE_CLASSES), controller_of(claim)
+        pod = None
+        if owner is not None and owner["kind"] == PODS.kind:
+            pod = await listers.get_from_cache_or_store(PODS, namespace_of(claim), owner["name"])
+        return extended_resource_usage_of_claim(claim, classes, pod, self._clock.now())
 
 
 async def _list_quotas_limiting_kind(

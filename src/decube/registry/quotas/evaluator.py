@@ -11,22 +11,27 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final, cast
 
 from decube.kube.kinds import PERSISTENT_VOLUME_CLAIMS, PODS, RESOURCE_CLAIMS, SERVICES
+from decube.kube.metadata import name_of
 from decube.kube.pods import has_no_containers, is_terminal, pod_affinity_terms
 from decube.kube.quantities import Quantity, parse_quantity
 from decube.kube.resize import resize_aware_requests_and_limits
-from decube.kube.resource_claims import DEVICES_PER_CLAIM_MAX
+from decube.kube.resource_claims import DEVICES_PER_CLAIM_MAX, IMPLICIT_RESOURCE_PREFIX, extended_claim_name_of_pod
 from decube.kube.resource_lists import (
     HUGE_PAGES_PREFIX,
     OBJECT_BYTES,
     OBJECT_COUNT,
     ResourceList,
+    add_resources,
     parse_resources,
+    positive_resource_difference,
     qos_class,
 )
 from decube.kube.volumes import storage_class_of
 from decube.model.namespace_content import ACTIVE_RUNS, JOB_BYTES
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from decube.kube.api import (
         PersistentVolumeClaim,
         Pod,
@@ -132,7 +137,31 @@ def _pvc_quota_usage(claim: PersistentVolumeClaim) -> ResourceList:
 
 
 def _resource_claim_quota_usage(claim: Object) -> ResourceList:
-    """Return a ResourceClaim's quota usage: the maximum number of devices per DeviceClass."""
+    return {name + _PER_DEVICE_CLASS: count for name, count in _devices_by_class(claim).items()}
+
+
+def extended_resource_usage_of_claim(
+    claim: Object, classes: Iterable[Object], owner: Pod | None, now: datetime
+) -> ResourceList:
+    """Return a claim's devices as requests of the extended resources that their classes provide.
+
+    `owner` is the pod that the claim's controller reference names. If the claim serves that pod's
+    extended resources, the pod is already charged for its requests.
+    """
+    counts, usage = _devices_by_class(claim), ResourceList()
+    for name, count in counts.items():
+        usage[f"requests.{IMPLICIT_RESOURCE_PREFIX}{name}"] = count
+    for device_class in classes:
+        resource = device_class["spec"].get("extendedResourceName")
+        if resource and name_of(device_class) in counts:
+            usage = add_resources(usage, {f"requests.{resource}": counts[name_of(device_class)]})
+    if owner is None or name_of(claim) != extended_claim_name_of_pod(owner):
+        return usage
+    return positive_resource_difference(usage, _pod_quota_usage(owner, now))
+
+
+def _devices_by_class(claim: Object) -> ResourceList:
+    """Return the maximum number of devices that a claim can get of each DeviceClass."""
     totals: Counter[str] = Counter()
     for request in claim["spec"].get("devices", {}).get("requests") or ():
         largest: Counter[str] = Counter()
@@ -142,10 +171,7 @@ def _resource_claim_quota_usage(claim: Object) -> ResourceList:
             if count > largest[class_name := alternative.get("deviceClassName", "")]:
                 largest[class_name] = count
         totals.update(largest)
-    return {
-        class_name + _PER_DEVICE_CLASS: parse_quantity(str(total))
-        for class_name, total in totals.items()
-    }
+    return {class_name: parse_quantity(str(total)) for class_name, total in totals.items()}
 
 
 def _service_quota_usage(spec: ServiceSpec) -> ResourceList:

@@ -5,12 +5,12 @@ On a node that has none of the resource in `status.allocatable`, the pod gets a 
 
 from __future__ import annotations
 
-import hashlib
 from typing import TYPE_CHECKING, Final
 
 from decube.kube.metadata import name_of, namespace_of, new_controller_reference
 from decube.kube.pods import init_and_regular_containers, is_sidecar
 from decube.kube.quantities import parse_quantity
+from decube.kube.resource_claims import extended_claim_name
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -19,13 +19,6 @@ if TYPE_CHECKING:
     from decube.kube.metadata import Object
 
 _ANNOTATION: Final = "resource.kubernetes.io/extended-resource-claim"
-_POD_NAME_LENGTH_MAX: Final = 35
-
-
-def extended_claim_name(pod_name: str, pod_uid: str) -> str:
-    """Return the name of a pod's generated claim. It is fixed, so no retry creates a second one."""
-    suffix = hashlib.sha256(pod_uid.encode()).hexdigest()[:8]
-    return f"{pod_name[:_POD_NAME_LENGTH_MAX].rstrip('.-')}-extended-resources-{suffix}"
 
 
 def new_extended_claim(pod: Pod, class_names: Mapping[str, str]) -> tuple[Object, Object]:

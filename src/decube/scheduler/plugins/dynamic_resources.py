@@ -32,12 +32,13 @@ from decube.kube.resource_claims import (
     allocated_devices_of,
     consumers_of,
     device_requests_of,
+    extended_claim_name,
     new_pod_consumer,
     with_consumers,
 )
 from decube.model.timestamps import rfc3339
 from decube.scheduler.devices.allocator import TIMED_OUT, OutOfSteps, WorkBudget, allocate
-from decube.scheduler.devices.extended_resources import extended_claim_name, new_extended_claim
+from decube.scheduler.devices.extended_resources import new_extended_claim
 from decube.scheduler.devices.inventory import nodes_matching_selector
 from decube.scheduler.devices.requests import Unallocatable, parse_requests
 from decube.scheduler.devices.results import new_allocation
