@@ -75,6 +75,17 @@ def new_pod_consumer(name: str, uid: str) -> Object:
     return {"resource": "pods", "name": name, "uid": uid}
 
 
+def why_pod_cannot_use_claim(claim: Object, pod_uid: str) -> str:
+    """Return why a node must not prepare a claim for a pod, or ""."""
+    is_reserved = any(consumer.get("uid") == pod_uid for consumer in consumers_of(claim))
+    if is_reserved and "allocation" in claim["status"]:
+        return ""
+    return (
+        f"the ResourceClaim {claim['metadata']['name']} is not allocated and reserved for this "
+        "pod; the scheduler does that, so use a nodeSelector instead of nodeName"
+    )
+
+
 def is_pod_consumer(consumer: Object) -> bool:
     """Return whether an entry of `status.reservedFor` is a pod."""
     return consumer.get("resource") == "pods" and not consumer.get("apiGroup")

@@ -16,11 +16,11 @@ from decube.apiserver.http.request_info import ResourceRequest
 from decube.kit.text import count_of
 from decube.kube import kinds
 from decube.kube.errors import StatusError, bad_request, ignore_status, not_found
-from decube.kube.metadata import annotations_of, key_of, uid_of
+from decube.kube.metadata import annotations_of, key_of, name_of, uid_of
 from decube.kube.pods import MIRROR_ANNOTATION
 from decube.model.https import ISSUER_KEY
 from decube.plan_sandbox.advice import ManifestAdvice
-from decube.plan_sandbox.machines import new_nodes
+from decube.plan_sandbox.machines import copy_resource_slices, model_node, new_nodes
 from decube.plan_sandbox.subjects import new_subject
 from decube.plan_sandbox.volume_moves import move_volume
 from decube.plans.manifests import comparable_json, without_string_data
@@ -275,9 +275,14 @@ class ChangeMaker:
     async def _add_machines(self, change: AddMachines) -> None:
         self._subject = new_subject(kinds.NODES)
         self._authorize(ResourceRequest(kinds.NODES, "list"))
-        nodes = new_nodes(change, list(self._plane.objects(kinds.NODES)), self._plane.clock.now())
+        plane, existing = self._plane, list(self._plane.objects(kinds.NODES))
+        nodes = new_nodes(change, existing, plane.clock.now())
         for node in nodes:
-            await self._plane.registry.create(kinds.NODES, node, WriteOptions())
+            await plane.registry.create(kinds.NODES, node, WriteOptions())
+        if model := model_node(change, existing):
+            slices = plane.objects(kinds.RESOURCE_SLICES)
+            for item in copy_resource_slices(slices, name_of(model), nodes):
+                await plane.registry.create(kinds.RESOURCE_SLICES, item, WriteOptions())
         self._record("node", "info", "Added", f"get {count_of(len(nodes), 'new machine')}")
 
     async def _drain(self, node: str, moves: Sequence[VolumeMove]) -> None:

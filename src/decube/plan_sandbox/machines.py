@@ -1,4 +1,4 @@
-"""Builds the Nodes of machines that a plan adds."""
+"""Builds the Nodes and ResourceSlices of machines that a plan adds."""
 
 from __future__ import annotations
 
@@ -12,14 +12,16 @@ from decube.kube.local_volumes import ORPHANS
 from decube.kube.metadata import annotations_of, labels_of, name_of
 from decube.kube.nodes import LABEL_HOSTNAME
 from decube.kube.quantities import parse_quantity
+from decube.kube.schema.json_values import deep_copy
 from decube.kube.taints import taints_of
 from decube.plans.types import MACHINES_ADDED_MAX
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Sequence
     from datetime import datetime
 
     from decube.kube.api import Node, Taint
+    from decube.kube.metadata import Object
     from decube.plans.types import AddMachines
 
 
@@ -28,9 +30,7 @@ def new_nodes(change: AddMachines, existing: Sequence[Node], now: datetime) -> l
     if not 0 < change.count <= MACHINES_ADDED_MAX:
         raise bad_request(f"a plan adds 1 to {MACHINES_ADDED_MAX} machines, not {change.count}")
     by_name = {name_of(node): node for node in existing}
-    if change.like and change.like not in by_name:
-        raise not_found(kinds.NODES, change.like)
-    model = by_name.get(change.like) or max(existing, key=_rank, default=None)
+    model = model_node(change, existing)
     sizes = {name: size for name, size in (("cpu", change.cpu), ("memory", change.memory)) if size}
     numbers = (number for number in itertools.count(1) if f"new-{number}" not in by_name)
     nodes = []
@@ -44,6 +44,27 @@ def new_nodes(change: AddMachines, existing: Sequence[Node], now: datetime) -> l
         node["status"]["capacity"] |= sizes
         nodes.append(node)
     return nodes
+
+
+def model_node(change: AddMachines, existing: Sequence[Node]) -> Node | None:
+    """Return the node that the new ones are like. Raises `StatusError`."""
+    if not change.like:
+        return max(existing, key=_rank, default=None)
+    for node in existing:
+        if name_of(node) == change.like:
+            return node
+    raise not_found(kinds.NODES, change.like)
+
+
+def copy_resource_slices(slices: Iterable[Object], model: str, nodes: Sequence[Node]) -> list[Object]:
+    """Return what the DRA drivers of a model would publish on new nodes, in pools of their own."""
+    copies = []
+    for item in slices:
+        for node in map(name_of, nodes) if item["spec"].get("nodeName") == model else ():
+            spec = deep_copy(item["spec"])
+            spec["nodeName"], spec["pool"]["name"] = node, f"{node}/{spec['pool']['name']}"
+            copies.append({"metadata": {"name": f"{node}-{name_of(item)}"}, "spec": spec})
+    return copies
 
 
 def _lasting_taints(node: Node) -> list[Taint]:

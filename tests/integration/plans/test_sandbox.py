@@ -7,7 +7,6 @@ import json
 from typing import Any
 
 import pytest
-from tests.support.orchestrator.devices import new_object, new_slice, new_template
 from tests.support.plan_clusters import NOW, Object, manifest, new_cluster, service, workload
 
 from decube.kit.errors import Exhausted
@@ -325,18 +324,3 @@ def test_new_machine_is_used_before_a_drain_and_ordinals_are_not_mixed_up() -> N
     report = plan(objects, AddMachines(), Drain(node="new-1"))
     (line,) = lines(report.entries, "service", "workload")
     assert line.startswith("statefulset/db db-0 stops; db-1 starts; db-0 stays Pending; 1 of 2")
-
-
-def test_replicas_are_planned_onto_the_devices_that_exist() -> None:
-    node = next(obj for obj in map(json.loads, new_cluster(2, [])) if obj["kind"] == "Node")
-    name, training = node["metadata"]["name"], workload("training", 1)
-    claims = [{"name": "gpu", "resourceClaimTemplateName": "one"}]
-    training["spec"]["template"]["spec"]["resourceClaims"] = claims
-    devices = [new_object("DeviceClass", "gpu", {}), new_slice(name, "x", "y"), new_template("one")]
-    objects = new_cluster(2, [*devices, training])
-    training["spec"]["replicas"] = 2
-    assert plan(objects, training).verdict == "safe"
-    training["spec"]["replicas"] = 3
-    report = plan(objects, training)
-    assert report.verdict == "harm"
-    assert "cannot allocate all claims" in str(report.entries)

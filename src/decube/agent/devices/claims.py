@@ -20,7 +20,7 @@ from decube.agent.devices.checkpoint import ClaimRecord, PreparedDevice
 from decube.kit.errors import DecubeError, Internal, Unavailable
 from decube.kube.kinds import RESOURCE_CLAIMS
 from decube.kube.metadata import key_of, namespace_of, uid_of
-from decube.kube.resource_claims import allocated_devices_of
+from decube.kube.resource_claims import allocated_devices_of, why_pod_cannot_use_claim
 from decube.pb.devices import dra_pb2 as pb
 
 if TYPE_CHECKING:
@@ -192,14 +192,9 @@ def _claim_name(pod: Pod, name: str) -> str:
 
 def _new_record(pod: Pod, claim: Object) -> ClaimRecord:
     """Return the record of a claim that is reserved for a pod. Raises `Unavailable`."""
-    metadata, status = claim["metadata"], claim.get("status") or {}
-    consumers = {consumer["uid"] for consumer in status.get("reservedFor") or ()}
-    if "allocation" not in status or uid_of(pod) not in consumers:
-        raise Unavailable(
-            f"the ResourceClaim {metadata['name']} is not allocated and reserved for this pod; "
-            "the scheduler does that, so use a nodeSelector instead of nodeName"
-        )
-    results = allocated_devices_of(claim)
+    if reason := why_pod_cannot_use_claim(claim, uid_of(pod)):
+        raise Unavailable(reason)
+    metadata, results = claim["metadata"], allocated_devices_of(claim)
     return ClaimRecord(
         namespace=metadata["namespace"],
         name=metadata["name"],
