@@ -125,6 +125,12 @@ class Lab:
         finally:
             self.stop()
 
+    def start_server(self) -> None:
+        """Start DeCube's server, with the data that it has."""
+        server = ("decube", "up", "--orchestrator", f"--data-dir={self._data}")
+        settings = (f"--set={name}={value}" for name, value in SERVER_SETTINGS.items())
+        self.control.start(self.logs / "server.log", *server, *settings)
+
     def _start_control(self, images: Path, *, is_kept: bool) -> None:
         control = self.control
         control.boot("control", _CONTROL_ADDRESS, is_kept=is_kept)
@@ -133,9 +139,7 @@ class Lab:
         _ip(control, f"address add {_CONTROL_ADDRESS}/24 dev switch")
         services = (sys.executable, "-m", "tools.conformance.services", _CONTROL_ADDRESS)
         control.start(self.logs / "services.log", *services, images, ADDED_IMAGES, directory=ROOT)
-        server = ("decube", "up", "--orchestrator", f"--data-dir={self._data}")
-        settings = (f"--set={name}={value}" for name, value in SERVER_SETTINGS.items())
-        control.start(self.logs / "server.log", *server, *settings)
+        self.start_server()
 
     def _connect(self, node: Machine, address: str) -> None:
         # `ip` finds the node's namespace by a process, which only the host sees.

@@ -104,7 +104,7 @@ def _count_objects_by_quota_usage(
 
 
 def _extended_resource_usage_of_claims(namespace: str, snapshot: CacheSnapshot) -> ResourceList:
-    """It depends on classes and pods, so the index cannot have it."""
+    """Return the usage that depends on classes and pods, which the index cannot have."""
     usage: ResourceList = {}
     claims = list(snapshot.list_undecoded_objects(RESOURCE_CLAIMS, namespace))
     classes = list(snapshot.list_all_objects(DEVICE_CLASSES)) if claims else []

@@ -56,7 +56,9 @@ def model_node(change: AddMachines, existing: Sequence[Node]) -> Node | None:
     raise not_found(kinds.NODES, change.like)
 
 
-def copy_resource_slices(slices: Iterable[Object], model: str, nodes: Sequence[Node]) -> list[Object]:
+def copy_resource_slices(
+    slices: Iterable[Object], model: str, nodes: Sequence[Node]
+) -> list[Object]:
     """Return what the DRA drivers of a model would publish on new nodes, in pools of their own."""
     copies = []
     for item in slices:

@@ -17,14 +17,25 @@ from typing import TYPE_CHECKING, Final
 
 from decube.agent.node_state.admission import check_kubelet_admission
 from decube.agent.simulation.pod_lifecycle import simulate_pod_sync
-from decube.agent.simulation.pod_references import UnresolvedReference, find_unresolved_reference, waits_for_reference
+from decube.agent.simulation.pod_references import (
+    UnresolvedReference,
+    find_unresolved_reference,
+    waits_for_reference,
+)
 from decube.agent.simulation.pod_status import PodAddresses, SimulatedPodState, pod_status
 from decube.apiserver.diagnosis.view import STARTUP_S
 from decube.kit.errors import Denied, NotFound
 from decube.kit.net.ip_families import IPV4
 from decube.kube import kinds, local_volumes
 from decube.kube.errors import StatusError, not_found
-from decube.kube.metadata import annotations_of, key_of, name_of, namespace_of, uid_of, with_annotations
+from decube.kube.metadata import (
+    annotations_of,
+    key_of,
+    name_of,
+    namespace_of,
+    uid_of,
+    with_annotations,
+)
 from decube.kube.nodes import ready_condition_status
 from decube.kube.pods import DEVICES_UNAVAILABLE, is_scheduled
 from decube.kube.resource_claims import resource_claim_names_of_pod, why_pod_cannot_use_claim
@@ -211,7 +222,9 @@ class SimulatedNodes:
     def _find_unusable_claim(self, pod: Pod) -> UnresolvedReference | None:
         for name in resource_claim_names_of_pod(pod):
             claim = self._plane.get(kinds.RESOURCE_CLAIMS, namespace_of(pod), name)
-            if reason := why_pod_cannot_use_claim(claim or {"metadata": {"name": name}}, uid_of(pod)):
+            if reason := why_pod_cannot_use_claim(
+                claim or {"metadata": {"name": name}}, uid_of(pod)
+            ):
                 container = pod["spec"]["containers"][0]["name"]
                 message = f"{DEVICES_UNAVAILABLE}: {reason}"
                 return UnresolvedReference(container, "ContainerCreating", message)

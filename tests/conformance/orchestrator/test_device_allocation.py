@@ -255,4 +255,3 @@ async def test_random_claims_get_the_devices_that_kubernetes_gives_them(tmp_path
                     if f"-{number}-" in name[5:]
                 )
             assert min(outcomes[True], outcomes[False]) > outcomes.total() // 10, outcomes
-            print(outcomes)

@@ -158,6 +158,21 @@ def test_allocations_survive_restarts_of_the_agent_the_plugin_and_the_machine(
         assert cards_of(cluster, name) == card
 
 
+def test_a_device_that_fails_in_a_reboot_is_replaced(
+    cluster: Cluster, plugin: CardPlugin, containerd: Containerd
+) -> None:
+    run_pod(cluster, "web", 1)
+    assert cards_of(cluster, "web") == "c"
+    cluster.agents[0].kill()
+    plugin.stop()
+    containerd.remove_pods()
+    cluster.agents[0].start()
+    plugin.health["c"] = "Unhealthy"
+    plugin.start()
+    wait_for_restart(cluster, "web")
+    assert cards_of(cluster, "web") == "b"
+
+
 def test_a_pod_deleted_by_force_keeps_its_devices_until_it_has_stopped(
     cluster: Cluster, plugin: CardPlugin
 ) -> None:

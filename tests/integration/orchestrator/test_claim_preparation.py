@@ -99,8 +99,9 @@ class Node:
         """Create a claim as the scheduler leaves it."""
         claim = await self.api.create(RESOURCE_CLAIMS, "default", new_claim(name, new_request("a")))
         results = [{"request": "a", "driver": DRIVER, "pool": "one", "device": device}]
+        # The server lacks these pods, and would release their claims if they were named as pods.
         consumers = [
-            {"resource": "pods", "name": pod["metadata"]["name"], "uid": pod["metadata"]["uid"]}
+            {"resource": "tasks", "name": pod["metadata"]["name"], "uid": pod["metadata"]["uid"]}
             for pod in pods
         ]
         status = {"allocation": {"devices": {"results": results}}, "reservedFor": consumers}

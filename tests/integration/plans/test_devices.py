@@ -57,3 +57,16 @@ def test_a_pod_that_skips_the_scheduler_gets_no_devices(cluster: list[bytes]) ->
     report = plan(cluster, training(1, nodeName="new-1"))
     assert report.verdict == "harm"
     assert "use a nodeSelector instead of nodeName" in str(report.entries)
+
+
+def test_an_extended_resource_is_planned_onto_the_devices_of_its_class(
+    cluster: list[bytes],
+) -> None:
+    def serving(replicas: int) -> Object:
+        deployment = workload("serving", replicas)
+        resources = deployment["spec"]["template"]["spec"]["containers"][0]["resources"]
+        resources["limits"] = {"deviceclass.resource.kubernetes.io/gpu": "1"}
+        return deployment
+
+    assert plan(cluster, serving(1)).verdict == "safe"
+    assert "cannot allocate all claims" in str(plan(cluster, serving(2)).entries)

@@ -16,7 +16,7 @@ from decube.kube.kinds import DEVICE_CLASSES, NODES, PODS, RESOURCE_CLAIMS, RESO
 from decube.kube.resource_claims import CLAIM_FINALIZER, allocated_devices_of, new_pod_consumer
 from decube.registry.service import Registry
 from decube.scheduler.scheduler import run_scheduler_with_restarts
-from decube.store.types import Put
+from decube.store.types import Put, Txn
 from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from decube.kube.kinds import ResourceKind
     from decube.store.protocol import Store
-    from decube.store.types import Txn, TxnResult
+    from decube.store.types import TxnResult
 
 ALLOCATION = {
     "devices": {"results": [{"request": "gpu", "driver": DRIVER, "pool": "a", "device": "one"}]}
@@ -92,7 +92,36 @@ async def test_a_new_scheduler_waits_for_the_allocations_of_the_last_one() -> No
             while not await is_allocated(cluster, "second"):
                 if (await cluster.get(PODS, "second"))["status"].get("conditions"):
                     break
+                await cluster.clock.advance(0.1)
         assert not await is_allocated(cluster, "second")
+
+
+async def test_nothing_is_allocated_while_a_claim_is_unreadable() -> None:
+    async with cluster_with_one_device() as cluster:
+        damage = Put(key=RESOURCE_CLAIMS.key("default", "first"), value=b"{")
+        await cluster.store.txn(Txn(success=(damage,)))
+        await add_pod(cluster, "second")
+        async with scheduling(cluster, cluster.store):
+            await wait_for_decision(cluster, "second")
+        assert "an unreadable ResourceClaim" in str(await cluster.get(PODS, "second"))
+        assert not await is_allocated(cluster, "second")
+
+
+async def test_a_device_that_never_gets_ready_is_given_back() -> None:
+    async with cluster_with_one_device() as cluster:
+        slow = {"name": "one", "bindingConditions": ["Ready"], "bindingFailureConditions": ["Lost"]}
+        await cluster.patch(RESOURCE_SLICES, "a", "spec", devices=[slow])
+        await add_pod(cluster, "first")
+        async with scheduling(cluster, cluster.store):
+            while not await is_allocated(cluster, "first"):
+                await cluster.clock.advance(0.1)
+            start_s = cluster.clock.monotonic_s()
+            while "timed out waiting" not in str(await cluster.get(PODS, "first")):
+                await cluster.clock.advance(60)
+                # The scheduler sleeps in the loop's time, so an event must wake it.
+                note = {"at": str(cluster.clock.monotonic_s())}
+                await cluster.patch(NODES, "a", "metadata", annotations=note)
+            assert cluster.clock.monotonic_s() - start_s > 590
 
 
 async def test_a_device_stays_taken_while_its_allocation_can_still_be_stored() -> None:

@@ -23,7 +23,10 @@ if TYPE_CHECKING:
         PodStatus,
     )
 
-_PRESERVED_FIELDS: Final = ("qosClass", "resourceClaimStatuses", "conditions", "startTime")
+_PRESERVED_FIELDS: Final = (
+    *("qosClass", "conditions", "startTime"),
+    *("resourceClaimStatuses", "extendedResourceClaimStatus"),
+)
 
 
 class PodAddresses(NamedTuple):

@@ -21,7 +21,14 @@ from decube.kube.kinds import (
     RESOURCE_QUOTAS,
     SERVICES,
 )
-from decube.kube.metadata import Object, controller_of, is_terminating, key_of, name_of, namespace_of
+from decube.kube.metadata import (
+    Object,
+    controller_of,
+    is_terminating,
+    key_of,
+    name_of,
+    namespace_of,
+)
 from decube.kube.node_users import node_name_of_user
 from decube.kube.pods import init_and_regular_containers
 from decube.kube.resource_lists import (

@@ -12,7 +12,7 @@ from decube.access.guard import OpenGuard
 from decube.access.users import User
 from decube.kit.errors import Denied
 from decube.kube.errors import StatusError
-from decube.kube.kinds import NAMESPACES, PODS, RESOURCE_CLAIMS, RESOURCE_SLICES, SERVICE_ACCOUNTS
+from decube.kube.kinds import NAMESPACES, RESOURCE_CLAIMS, RESOURCE_SLICES
 from decube.kube.resource_claims import ADMIN_ACCESS_LABEL
 from decube.registry.options import WriteOptions
 
@@ -76,7 +76,7 @@ async def test_a_driver_reports_only_on_the_devices_of_its_node() -> None:
         with pytest.raises(StatusError, match="resourceclaims/binding"):
             await set_status(registry, drivers["a"], allocation=ALLOCATION)
         await set_status(registry, allocation=ALLOCATION)
-        with pytest.raises(StatusError, match="is forbidden: .* cannot arbitrary-node:update"):
+        with pytest.raises(StatusError, match=r"is forbidden: .* cannot arbitrary-node:update"):
             await set_status(registry, drivers["b"], allocation=ALLOCATION, devices=[DEVICE])
         await set_status(registry, drivers["a"], allocation=ALLOCATION, devices=[DEVICE])
 
