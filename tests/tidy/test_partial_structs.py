@@ -18,7 +18,7 @@ from tests.tidy.test_size import ROOT, tracked
 
 from decube.kube.schema.types import json_fields_of_struct, read_go_struct_definitions_json
 from decube.scheduler import structs
-from decube.scheduler.event_handlers import WATCHED_KINDS
+from decube.scheduler.event_handlers import DEVICE_KINDS, WATCHED_KINDS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -54,7 +54,8 @@ def partial_types() -> Iterator[type]:
         for name in pattern.findall(path.read_text()):
             yield getattr(import_module(module), name)
     for kind in WATCHED_KINDS:
-        yield getattr(structs, kind.kind)
+        if kind not in DEVICE_KINDS:  # They are decoded in full.
+            yield getattr(structs, kind.kind)
 
 
 def api_structs_of(decoded: type) -> frozenset[str]:

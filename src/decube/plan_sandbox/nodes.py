@@ -27,6 +27,7 @@ from decube.apiserver.diagnosis.view import STARTUP_S
 from decube.kit.errors import Denied, NotFound
 from decube.kit.net.ip_families import IPV4
 from decube.kube import kinds, local_volumes
+from decube.kube.devices.claims import resource_claim_names_of_pod, why_pod_cannot_use_claim
 from decube.kube.errors import StatusError, not_found
 from decube.kube.metadata import (
     annotations_of,
@@ -38,7 +39,6 @@ from decube.kube.metadata import (
 )
 from decube.kube.nodes import ready_condition_status
 from decube.kube.pods import DEVICES_UNAVAILABLE, is_scheduled
-from decube.kube.resource_claims import resource_claim_names_of_pod, why_pod_cannot_use_claim
 from decube.kube.volumes import (
     LOCAL_PROVISIONER,
     PROVISIONED_BY,

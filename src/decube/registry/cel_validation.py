@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary
 
 from decube.kit.offload import LARGE, offload
+from decube.kube.devices.claims import RESOURCE_GROUP, device_requests_of
 from decube.kube.errors import invalid
 from decube.kube.field_errors import FieldErrorList
 from decube.kube.kinds import ADMISSION_GROUP, CUSTOM_RESOURCE_DEFINITIONS
-from decube.kube.resource_claims import RESOURCE_GROUP, device_requests_of
 from decube.kube.schema.decoder import UnknownFieldCollector
 from decube.kube.schema.values import JsonUnmarshalError
 from decube.registry.custom.compiled_schema import get_compiled_schema

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from decube.scheduler.algorithm import PodBinding
     from decube.store.types import KeyValue
 
-_DEVICE_KINDS: Final = (DEVICE_CLASSES, DEVICE_TAINT_RULES, RESOURCE_SLICES, RESOURCE_CLAIMS)
+DEVICE_KINDS: Final = (DEVICE_CLASSES, DEVICE_TAINT_RULES, RESOURCE_SLICES, RESOURCE_CLAIMS)
 WATCHED_KINDS: Final[tuple[ResourceKind, ...]] = (
     NAMESPACES,
     POD_DISRUPTION_BUDGETS,
@@ -54,7 +54,7 @@ WATCHED_KINDS: Final[tuple[ResourceKind, ...]] = (
     CSI_STORAGE_CAPACITIES,
     SERVICES,
     STATEFUL_SETS,
-    *_DEVICE_KINDS,
+    *DEVICE_KINDS,
     NODES,
     PODS,
 )
@@ -126,7 +126,7 @@ class SchedulerEventHandler:
                 _update_cached_object(
                     self._cache.disruption_budgets, key, row, structs.PodDisruptionBudget
                 )
-            elif kind in _DEVICE_KINDS:
+            elif kind in DEVICE_KINDS:
                 self._handle_device_event(kind, key, row)
             else:
                 self._handle_storage_event(kind, key, row)

@@ -24,7 +24,7 @@ from tests.support.waiting import WAIT_S_MAX
 from tools.kubernetes_cluster import ControlPlane
 
 from decube.kube.conditions import find_condition
-from decube.kube.resource_claims import ADMIN_ACCESS_LABEL, allocated_devices_of, consumers_of
+from decube.kube.devices.claims import ADMIN_ACCESS_LABEL, allocated_devices_of, consumers_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable

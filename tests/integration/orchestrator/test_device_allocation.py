@@ -18,9 +18,9 @@ from tests.support.orchestrator.devices import (
 from tests.support.orchestrator.sample_objects import kind_named
 from tests.support.store.backends import embedded
 
+from decube.kube.devices.claims import IMPLICIT_RESOURCE_PREFIX, allocated_devices_of, consumers_of
 from decube.kube.errors import StatusError
 from decube.kube.kinds import PODS
-from decube.kube.resource_claims import IMPLICIT_RESOURCE_PREFIX, allocated_devices_of, consumers_of
 from decube.registry.options import DeleteOptions, WriteOptions
 from decube.scheduler.pod_info import GROUP_LABEL, GROUP_SIZE_LABEL
 

@@ -12,8 +12,8 @@ from tests.support.orchestrator.held_cache import HeldCluster, held_cluster
 from decube.controllers.devices.claims import ResourceClaimReleaseController
 from decube.kit.errors import Unavailable
 from decube.kit.ids import SequentialIds
+from decube.kube.devices.claims import CLAIM_FINALIZER, allocated_devices_of, new_pod_consumer
 from decube.kube.kinds import DEVICE_CLASSES, NODES, PODS, RESOURCE_CLAIMS, RESOURCE_SLICES
-from decube.kube.resource_claims import CLAIM_FINALIZER, allocated_devices_of, new_pod_consumer
 from decube.registry.service import Registry
 from decube.scheduler.scheduler import run_scheduler_with_restarts
 from decube.store.types import Put, Txn

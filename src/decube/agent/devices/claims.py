@@ -18,9 +18,9 @@ import msgspec
 
 from decube.agent.devices.checkpoint import ClaimRecord, PreparedDevice
 from decube.kit.errors import DecubeError, Internal, Unavailable
+from decube.kube.devices.claims import allocated_devices_of, why_pod_cannot_use_claim
 from decube.kube.kinds import RESOURCE_CLAIMS
 from decube.kube.metadata import key_of, namespace_of, uid_of
-from decube.kube.resource_claims import allocated_devices_of, why_pod_cannot_use_claim
 from decube.pb.devices import dra_pb2 as pb
 
 if TYPE_CHECKING:

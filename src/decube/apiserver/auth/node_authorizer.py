@@ -12,6 +12,7 @@ import msgspec
 
 from decube.apiserver.http.request_info import ResourceRequest
 from decube.images.references import find_references
+from decube.kube.devices.claims import resource_claim_names_of_pod
 from decube.kube.kinds import (
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
@@ -27,7 +28,6 @@ from decube.kube.namespaces import NODE_LEASE_NAMESPACE
 from decube.kube.node_users import node_name_of_user
 from decube.kube.pod_tunnel import TUNNEL_CONFIG_MAP
 from decube.kube.pods import MIRROR_ANNOTATION, objects_referenced_by_pod
-from decube.kube.resource_claims import resource_claim_names_of_pod
 from decube.kube.usage.kinds import NODE_REPORTS
 from decube.kube.volumes import is_volume_bound_to_claim
 

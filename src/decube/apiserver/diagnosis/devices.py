@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING, Final
 
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.kube import kinds
-from decube.kube.metadata import namespace_of
-from decube.kube.resource_claims import (
+from decube.kube.devices.claims import (
     allocated_devices_of,
     device_requests_of,
     resource_claim_names_of_pod,
 )
+from decube.kube.metadata import namespace_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -24,6 +24,15 @@ from decube.controllers.runtime.plan import (
 from decube.controllers.runtime.watches import Watch
 from decube.controllers.workloads.counts import omit_empty_fields
 from decube.kube.api import Pod, PodResourceClaimStatus
+from decube.kube.devices.claims import (
+    CLAIM_FINALIZER,
+    CONSUMERS_MAX,
+    consumers_of,
+    is_pod_consumer,
+    new_pod_consumer,
+    resource_claim_names_of_pod,
+    with_consumers,
+)
 from decube.kube.kinds import PODS, RESOURCE_CLAIM_TEMPLATES, RESOURCE_CLAIMS
 from decube.kube.metadata import (
     Object,
@@ -39,15 +48,6 @@ from decube.kube.metadata import (
     without_finalizer,
 )
 from decube.kube.pods import is_active, is_terminal
-from decube.kube.resource_claims import (
-    CLAIM_FINALIZER,
-    CONSUMERS_MAX,
-    consumers_of,
-    is_pod_consumer,
-    new_pod_consumer,
-    resource_claim_names_of_pod,
-    with_consumers,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

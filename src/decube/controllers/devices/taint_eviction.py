@@ -24,16 +24,16 @@ from decube.kube.conditions import (
     pod_condition_with_timestamps,
     with_condition,
 )
-from decube.kube.kinds import DEVICE_TAINT_RULES, PODS, RESOURCE_CLAIMS, RESOURCE_SLICES
-from decube.kube.metadata import Object, ObjectKey, namespace_of, uid_of
-from decube.kube.pods import is_active
-from decube.kube.resource_claims import (
+from decube.kube.devices.claims import (
     allocated_devices_of,
     consumers_of,
     does_rule_select_device,
     is_pod_consumer,
     tolerates_device_taint,
 )
+from decube.kube.kinds import DEVICE_TAINT_RULES, PODS, RESOURCE_CLAIMS, RESOURCE_SLICES
+from decube.kube.metadata import Object, ObjectKey, namespace_of, uid_of
+from decube.kube.pods import is_active
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 import msgspec
 
 from decube.kube.charts.specs import CHARTS_GROUP
+from decube.kube.devices.claims import RESOURCE_GROUP
 from decube.kube.kinds import (
     ADMISSION_GROUP,
     MUTATING_ADMISSION_POLICY_BINDINGS,
@@ -30,7 +31,6 @@ from decube.kube.kinds import (
     VALIDATING_WEBHOOK_CONFIGURATIONS,
 )
 from decube.kube.resize import RESIZE_SUBRESOURCE
-from decube.kube.resource_claims import RESOURCE_GROUP
 from decube.kube.schema.semantic import POD_SPEC, semantic_equal
 from decube.kube.validation.pods import add_default_tolerations
 from decube.registry.admission.plugins.charts import validate_chart_writer

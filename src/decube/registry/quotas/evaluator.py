@@ -10,16 +10,16 @@ from collections import Counter
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final, cast
 
+from decube.kube.devices.claims import (
+    DEVICES_PER_CLAIM_MAX,
+    IMPLICIT_RESOURCE_PREFIX,
+    extended_claim_name_of_pod,
+)
 from decube.kube.kinds import PERSISTENT_VOLUME_CLAIMS, PODS, RESOURCE_CLAIMS, SERVICES
 from decube.kube.metadata import name_of
 from decube.kube.pods import has_no_containers, is_terminal, pod_affinity_terms
 from decube.kube.quantities import Quantity, parse_quantity
 from decube.kube.resize import resize_aware_requests_and_limits
-from decube.kube.resource_claims import (
-    DEVICES_PER_CLAIM_MAX,
-    IMPLICIT_RESOURCE_PREFIX,
-    extended_claim_name_of_pod,
-)
 from decube.kube.resource_lists import (
     HUGE_PAGES_PREFIX,
     OBJECT_BYTES,

@@ -10,8 +10,8 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.kube.devices.claims import DEVICES_PER_CLAIM_MAX, tolerates_device_taint
 from decube.kube.quantities import parse_quantity
-from decube.kube.resource_claims import DEVICES_PER_CLAIM_MAX, tolerates_device_taint
 from decube.scheduler.devices.capacity import capacity_to_consume
 
 if TYPE_CHECKING:

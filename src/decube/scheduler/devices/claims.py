@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from decube.kube.resource_claims import IMPLICIT_RESOURCE_PREFIX, allocated_devices_of
+from decube.kube.devices.claims import IMPLICIT_RESOURCE_PREFIX, allocated_devices_of
 from decube.scheduler.devices.inventory import DeviceInventory, DeviceUsage
 
 if TYPE_CHECKING:

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.kube.devices.claims import extended_claim_name
 from decube.kube.metadata import name_of, namespace_of, new_controller_reference
 from decube.kube.pods import init_and_regular_containers, is_sidecar
 from decube.kube.quantities import parse_quantity
-from decube.kube.resource_claims import extended_claim_name
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from decube.kube.devices.claims import does_rule_select_device
 from decube.kube.node_affinity import NodeSelectorMatcher
 from decube.kube.quantities import parse_quantity
-from decube.kube.resource_claims import does_rule_select_device
 
 if TYPE_CHECKING:
     from collections.abc import Hashable, Iterable

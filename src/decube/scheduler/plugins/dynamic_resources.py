@@ -17,15 +17,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from decube.kube.conditions import is_condition_true
-from decube.kube.metadata import (
-    controller_of,
-    has_finalizer,
-    is_terminating,
-    key_of,
-    with_finalizer,
-    without_finalizer,
-)
-from decube.kube.resource_claims import (
+from decube.kube.devices.claims import (
     ADMIN_ACCESS_LABEL,
     CLAIM_FINALIZER,
     CONSUMERS_MAX,
@@ -35,6 +27,14 @@ from decube.kube.resource_claims import (
     extended_claim_name,
     new_pod_consumer,
     with_consumers,
+)
+from decube.kube.metadata import (
+    controller_of,
+    has_finalizer,
+    is_terminating,
+    key_of,
+    with_finalizer,
+    without_finalizer,
 )
 from decube.model.timestamps import rfc3339
 from decube.scheduler.devices.allocator import TIMED_OUT, OutOfSteps, WorkBudget, allocate

@@ -11,9 +11,9 @@ from tests.support.orchestrator.registries import registry_with_admission
 from decube.access.guard import OpenGuard
 from decube.access.users import User
 from decube.kit.errors import Denied
+from decube.kube.devices.claims import ADMIN_ACCESS_LABEL
 from decube.kube.errors import StatusError
 from decube.kube.kinds import NAMESPACES, RESOURCE_CLAIMS, RESOURCE_SLICES
-from decube.kube.resource_claims import ADMIN_ACCESS_LABEL
 from decube.registry.options import WriteOptions
 
 if TYPE_CHECKING:

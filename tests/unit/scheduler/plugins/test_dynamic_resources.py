@@ -15,9 +15,9 @@ from tests.support.orchestrator.devices import (
 )
 
 from decube.kit.clock import ManualClock
+from decube.kube.devices.claims import allocated_devices_of
 from decube.kube.kinds import DEVICE_CLASSES, NODES, PODS, RESOURCE_CLAIMS, built_in_kind
 from decube.kube.metadata import key_of
-from decube.kube.resource_claims import allocated_devices_of
 from decube.reconcile.supervisor import ControllerStatus
 from decube.registry.strategies.lookup import strategy_for_kind
 from decube.scheduler.algorithm import SchedulingAlgorithm

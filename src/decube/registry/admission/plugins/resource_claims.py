@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING, cast
 
 from decube.access.permissions import Attributes, Permission, denial_message
 from decube.kit.errors import Denied, Unauthenticated
-from decube.kube.errors import forbidden, invalid
-from decube.kube.field_errors import FieldErrorList
-from decube.kube.kinds import NAMESPACES, RESOURCE_CLAIM_TEMPLATES, RESOURCE_CLAIMS
-from decube.kube.node_affinity import NodeSelectorMatcher
-from decube.kube.resource_claims import (
+from decube.kube.devices.claims import (
     ADMIN_ACCESS_LABEL,
     RESOURCE_GROUP,
     allocated_devices_of,
     device_requests_of,
 )
+from decube.kube.errors import forbidden, invalid
+from decube.kube.field_errors import FieldErrorList
+from decube.kube.kinds import NAMESPACES, RESOURCE_CLAIM_TEMPLATES, RESOURCE_CLAIMS
+from decube.kube.node_affinity import NodeSelectorMatcher
 
 if TYPE_CHECKING:
     from decube.access.guard import Guard

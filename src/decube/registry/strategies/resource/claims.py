@@ -5,15 +5,15 @@ from __future__ import annotations
 from operator import methodcaller
 from typing import TYPE_CHECKING, Final
 
-from decube.kube.field_errors import IMMUTABLE
-from decube.kube.metadata import Object, is_terminating
-from decube.kube.quantities import parse_quantity
-from decube.kube.resource_claims import (
+from decube.kube.devices.claims import (
     CONSUMERS_MAX,
     DEVICES_PER_CLAIM_MAX,
     allocated_devices_of,
     device_requests_of,
 )
+from decube.kube.field_errors import IMMUTABLE
+from decube.kube.metadata import Object, is_terminating
+from decube.kube.quantities import parse_quantity
 from decube.kube.validation import formats
 from decube.kube.validation.metadata import validate_conditions, validate_labels
 from decube.kube.validation.resources import is_extended_resource

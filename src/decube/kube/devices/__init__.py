@@ -1,0 +1,1 @@
+"""Facts about the kinds of dynamic resource allocation."""
