@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from decube.registry.batches import WriteError
     from decube.registry.service import Registry
     from decube.scheduler.algorithm import PodAwaitingVolumeBinding, PodBinding, SchedulingFailure
-    from decube.scheduler.devices.claims import DeviceCache
+    from decube.scheduler.cache.device_cache import DeviceCache
     from decube.scheduler.queue import QueuedPod
     from decube.store.types import KeyValue
 

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from decube.registry.cache.watch_caches import WatchCacheManager
     from decube.registry.service import Registry
     from decube.registry.storage.selection import IndexedObjectFields
-    from decube.scheduler.devices.claims import ClaimWrite
+    from decube.scheduler.cache.device_cache import ClaimWrite
 
 _BATCH_SIZE: Final = 100
 _LOAD_BATCH_SIZE: Final = 1_000

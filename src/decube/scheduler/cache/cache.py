@@ -17,9 +17,9 @@ from msgspec.structs import replace
 
 from decube.kube.volumes import SELECTED_NODE
 from decube.scheduler.cache.default_selectors import DefaultSelectorCache
+from decube.scheduler.cache.device_cache import DeviceCache
 from decube.scheduler.cache.node_table import NodeTable
 from decube.scheduler.cache.pod_counts import MatchingPodCounter
-from decube.scheduler.devices.claims import DeviceCache
 from decube.scheduler.structs import storage_class_of
 
 if TYPE_CHECKING:

@@ -7,18 +7,18 @@ first drops the devices that cannot match, and skips each branch that has too fe
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kube.devices.claims import DEVICES_PER_CLAIM_MAX, tolerates_device_taint
 from decube.kube.quantities import parse_quantity
+from decube.scheduler.devices.budget import OutOfSteps, WorkBudget
 from decube.scheduler.devices.capacity import capacity_to_consume
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from decube.kube.quantities import Quantity
-    from decube.scheduler.devices.inventory import (
+    from decube.scheduler.cache.device_inventory import (
         CounterId,
         Device,
         DeviceId,
@@ -32,22 +32,6 @@ CANNOT_ALLOCATE: Final = "cannot allocate all claims"
 TIMED_OUT: Final = "timed out trying to allocate devices"
 _SEARCH_STEPS_MAX: Final = 20_000
 _STEPS_PER_GROUP: Final = 10
-
-
-class OutOfSteps(Exception):
-    """A search or a scheduling attempt has used up its work."""
-
-
-@dataclass(slots=True)
-class WorkBudget:
-    """The work that is left for one scheduling attempt, in steps of a few microseconds."""
-
-    steps_left: int
-
-    def require_steps_left(self) -> None:
-        """Raise `OutOfSteps` unless more work may begin."""
-        if self.steps_left <= 0:
-            raise OutOfSteps
 
 
 class Pick(NamedTuple):

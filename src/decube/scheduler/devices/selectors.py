@@ -15,8 +15,8 @@ from decube.kube.cel.language.values import EvaluationError
 
 if TYPE_CHECKING:
     from decube.kube.cel.language.program import Program
-    from decube.scheduler.devices.allocator import WorkBudget
-    from decube.scheduler.devices.inventory import Device
+    from decube.scheduler.cache.device_inventory import Device
+    from decube.scheduler.devices.budget import WorkBudget
 
 _COST_MAX: Final = 50_000
 """Lower than Kubernetes' limit, because the scheduler shares its thread with the API."""

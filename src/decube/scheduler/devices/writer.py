@@ -20,7 +20,7 @@ from decube.registry.options import DeleteOptions, WriteOptions
 if TYPE_CHECKING:
     from decube.kube.metadata import Object, ObjectKey
     from decube.registry.service import Registry
-    from decube.scheduler.devices.claims import ClaimWrite, DeviceCache
+    from decube.scheduler.cache.device_cache import ClaimWrite, DeviceCache
 
 _OUTDATED_REASONS: Final = ("AlreadyExists", "Conflict")
 """The claim has another version, which the watch will deliver."""

@@ -37,9 +37,10 @@ from decube.kube.metadata import (
     without_finalizer,
 )
 from decube.model.timestamps import rfc3339
-from decube.scheduler.devices.allocator import TIMED_OUT, OutOfSteps, WorkBudget, allocate
+from decube.scheduler.cache.device_inventory import nodes_matching_selector
+from decube.scheduler.devices.allocator import TIMED_OUT, allocate
+from decube.scheduler.devices.budget import OutOfSteps, WorkBudget
 from decube.scheduler.devices.extended_resources import new_extended_claim
-from decube.scheduler.devices.inventory import nodes_matching_selector
 from decube.scheduler.devices.requests import Unallocatable, parse_requests
 from decube.scheduler.devices.results import new_allocation
 from decube.scheduler.plugins.interface import new_unresolvable_rejection

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from decube.kube.devices.claims import IMPLICIT_RESOURCE_PREFIX, allocated_devices_of
-from decube.scheduler.devices.inventory import DeviceInventory, DeviceUsage
+from decube.scheduler.cache.device_inventory import DeviceInventory, DeviceUsage
 
 if TYPE_CHECKING:
     from collections.abc import Callable
