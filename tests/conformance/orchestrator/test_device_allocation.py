@@ -33,7 +33,11 @@ if TYPE_CHECKING:
     from decube.kube.metadata import Object
 
 NODES = [f"node-{index}" for index in range(12)]
+SHARED_NODES = NODES[::4]
+"""They are emptied after each round: 1.34 has refused shares that fit beside an earlier pod's."""
 FEATURES = ("DRADeviceTaints", "DRAConsumableCapacity")
+UNCOMPARED_FIELDS = ("shareID", "tolerations")
+"""One is random. 1.37 copies the other into the allocation, and 1.34 does not."""
 ATTRIBUTES = f'device.attributes["{DRIVER}"]'
 SELECTORS = (
     f'{ATTRIBUTES}.model == "a"',
@@ -122,7 +126,7 @@ def summary_of(claim: Object) -> Object:
     """Return an allocation with each device's configurations, which 1.37 lists more briefly."""
     allocation = claim["status"].get("allocation", {})
     results = [
-        {name: value for name, value in result.items() if name != "shareID"}
+        {name: value for name, value in result.items() if name not in UNCOMPARED_FIELDS}
         | {
             "config": [
                 config["opaque"]
@@ -163,9 +167,9 @@ class Scenario:
         config = [{"opaque": {"driver": DRIVER, "parameters": {"from": "class"}}}]
         await self.create(new_object("DeviceClass", "gpu", {}))
         await self.create(new_object("DeviceClass", "configured", {"config": config}))
-        for index, node in enumerate(NODES):
-            new_device = random_shared_device if index % 4 == 0 else random_device
-            devices = [new_device(self._random, i) for i in range(3 if index % 4 == 0 else 8)]
+        for node in NODES:
+            new_device = random_shared_device if node in SHARED_NODES else random_device
+            devices = [new_device(self._random, i) for i in range(3 if node in SHARED_NODES else 8)]
             await self.create(new_slice(node, *devices))
             status = {"allocatable": {"cpu": "100", "pods": "100"}}
             metadata = {"name": node, "labels": {"name": node}}
@@ -177,10 +181,10 @@ class Scenario:
     async def run_round(self, number: int) -> dict[str, Object]:
         """Start a pod on each node, and then delete the pending pods and some others."""
         random, pods = self._random, []
-        for index, node in enumerate(NODES):
+        for node in NODES:
             names = [f"{node}-{number}-{item}" for item in range(random.choice((1, 1, 1, 2)))]
             for name in names:
-                await self.create(random_claim(random, name, is_shared=index % 4 == 0))
+                await self.create(random_claim(random, name, is_shared=node in SHARED_NODES))
             spec = {"nodeSelector": {"name": node}, "tolerations": [{"operator": "Exists"}]}
             pods.append(new_pod(f"{node}-{number}", *names, **spec))
         for pod in pods:
@@ -188,7 +192,11 @@ class Scenario:
         pods = await self.until_all("Pod", is_decided)
         claims = await self.until_all("ResourceClaim", bool)
         # Pending pods first, or they would get the devices of the others.
-        leaving = [pod for pod in pods if random.random() < 0.5 or "nodeName" not in pod["spec"]]
+        leaving = [
+            pod
+            for pod in pods
+            if random.random() < 0.5 or pod["spec"].get("nodeName") in (None, *SHARED_NODES)
+        ]
         names = [
             pod["metadata"]["name"]
             for pod in sorted(leaving, key=lambda pod: "nodeName" in pod["spec"])
@@ -243,12 +251,7 @@ async def test_random_claims_get_the_devices_that_kubernetes_gives_them(tmp_path
                     real.run_round(number), ours.run_round(number)
                 )
                 for name, summary in expected.items():
-                    claim = (
-                        await to_real("GET", path_of("ResourceClaim", name))
-                        if actual[name] != summary
-                        else {}
-                    )
-                    assert actual[name] == summary, json.dumps(claim["spec"])
+                    assert actual[name] == summary, json.dumps([name, actual[name], summary])
                 outcomes.update(
                     bool(item["results"])
                     for name, item in expected.items()

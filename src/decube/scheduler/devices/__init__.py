@@ -1,8 +1,8 @@
 """Allocates devices to ResourceClaims, like `k8s.io/dynamic-resource-allocation/structured`.
 
-    ResourceSlices -> inventory --.
-                                   +-> allocator -> plugins/dynamic_resources -> claims -> writer
-    ResourceClaims -> claims -----'
+    ResourceSlices -> cache/device_inventory --.
+                                                +-> allocator -> plugins/dynamic_resources -> writer
+    ResourceClaims -> cache/device_cache ------'
 
 The design is in `docs/internals/design/0090-device-allocation.md`.
 """
