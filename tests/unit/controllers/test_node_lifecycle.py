@@ -206,6 +206,26 @@ def test_a_pass_over_many_nodes_yields_in_batches() -> None:
     assert max(parts) <= 200
 
 
+@pytest.mark.parametrize(
+    ("returns_per_pass", "first_lost_s"),
+    [(0, 45), (5, 75), (1, 165)],
+    ids=["outage", "crowd", "trickle"],
+)
+def test_no_node_is_lost_while_a_crowd_returns(returns_per_pass: int, first_lost_s: int) -> None:
+    """After a restart, the nodes that the server had not yet got to were marked as unreachable."""
+    names = [f"n{number}" for number in range(90)]
+    health, snapshot = NodeHealthTracker(), snapshot_of(NOW, *map(node, names))
+    renewed, back = dict.fromkeys(names, 0.0), 0
+    for now_s in range(0, 200, 5):
+        back += returns_per_pass if now_s >= 15 else 0
+        renewed |= dict.fromkeys(names[:-1][:back], now_s)
+        if any(
+            list(health.check_heartbeats_and_plan_updates(snapshot, now_s, renewed.__getitem__))
+        ):
+            break
+    assert now_s == first_lost_s
+
+
 def test_failed_nodes_evict_their_pods_one_after_the_other() -> None:
     def zone(name: str, size: int, failed: int) -> list[NodeHealth]:
         return [

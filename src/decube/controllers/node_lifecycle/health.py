@@ -3,6 +3,9 @@
 A heartbeat is a renewal of the node's Lease, or a status update. It is timed when this server sees
 it, so clock skew does not matter, and after a restart each node gets the full grace period.
 
+After a restart or failover, thousands of agents need a while to connect again. While a crowd of
+late nodes keeps returning, none counts as lost, for two minutes beyond its grace period at most.
+
 If many nodes fail at once, the cause is more likely the network. So in each zone only one node in
 10 seconds gets the `NoExecute` taint. If 55 % of a zone have failed, it is one in 100 seconds, or
 none in a small zone. If no node at all is ready, the taints are removed.
@@ -29,11 +32,17 @@ from decube.kube.taints import taints_of
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, KeysView, Sequence
 
-    from decube.controllers.runtime.snapshot import CacheSnapshot
+    from decube.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.kube.api import Node
 
 NODE_MONITOR_GRACE_S: Final = 40.0
 _NODE_STARTUP_GRACE_S: Final = 60.0
+_LATE_S: Final = 15.0
+"""Agents renew their Lease every 10 seconds."""
+_CROWD_NODES_MIN: Final = 50
+_RETURN_PAUSE_S_MAX: Final = 20.0
+"""A crowd of which no node has returned for this long is not waiting for the server."""
+_POSTPONEMENT_S_MAX: Final = 120.0
 _NODES_PER_BATCH: Final = 200
 _KUBELET_CONDITIONS: Final = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
 _EXCLUDE_DISRUPTION_LABEL: Final = "node.kubernetes.io/exclude-disruption"
@@ -84,6 +93,9 @@ class NodeHealthTracker:
         self._grace_s = grace_s
         self._observations: dict[str, _LastObservedHeartbeat] = {}
         self._limiter = ZoneEvictionLimiter()
+        self._late_nodes: set[str] = set()
+        """Those that had missed a heartbeat at the last check, but were not marked as lost."""
+        self._postponed_until_s = -math.inf
 
     @property
     def node_names(self) -> KeysView[str]:
@@ -106,12 +118,12 @@ class NodeHealthTracker:
         """
         next_expiry_s = math.inf
         observations: dict[str, _LastObservedHeartbeat] = {}
-        steps: list[Step] = []
         newly_not_ready: list[Node] = []
+        late: set[str] = set()
+        expired: list[tuple[float, CachedObject[Node]]] = []
         for count, cached in enumerate(snapshot.list_undecoded_objects(NODES), 1):
             if count % _NODES_PER_BATCH == 0:
-                yield steps
-                steps = []
+                yield []
             name = cached.name
             lease_key = (NODE_LEASE_NAMESPACE, name)
             if snapshot.is_object_unreadable(NODES, "", name) or snapshot.is_object_unreadable(
@@ -135,12 +147,43 @@ class NodeHealthTracker:
             grace_s = self._grace_s if seen.last_heartbeat_time else _NODE_STARTUP_GRACE_S
             expiry_s = max(seen.heartbeat_seen_s, lease_renewed_s(name)) + grace_s
             next_expiry_s = min(next_expiry_s, expiry_s)
+            if now_s > expiry_s - grace_s + _LATE_S:
+                late.add(name)
             if now_s - cache_age_s > expiry_s:
-                mutate = partial(_with_node_conditions_unknown, now=snapshot.timestamp)
-                steps.append(plan_update(snapshot.decode_full_object(cached), mutate, "status"))
+                expired.append((expiry_s, cached))
         self._observations, self.next_expiry_s = observations, next_expiry_s
         self.newly_not_ready = newly_not_ready
+        lost = self._choose_lost_nodes(late, expired, now_s)
+        yield from self._plan_updates(snapshot, lost, now_s)
+
+    def _plan_updates(
+        self, snapshot: CacheSnapshot, lost: list[CachedObject[Node]], now_s: float
+    ) -> Iterator[list[Step]]:
+        mutate = partial(_with_node_conditions_unknown, now=snapshot.timestamp)
+        steps: list[Step] = []
+        for cached in lost:
+            if len(steps) == _NODES_PER_BATCH:
+                yield steps
+                steps = []
+            steps.append(plan_update(snapshot.decode_full_object(cached), mutate, "status"))
         yield [*steps, *self._plan_eviction_taint_updates(snapshot, now_s)]
+
+    def _choose_lost_nodes(
+        self, late: set[str], expired: list[tuple[float, CachedObject[Node]]], now_s: float
+    ) -> list[CachedObject[Node]]:
+        """Return the nodes whose grace period has ended, unless a crowd is still returning."""
+        was_late, self._late_nodes = self._late_nodes, late
+        if len(was_late) >= _CROWD_NODES_MIN and any(
+            name in self._observations and not self._observations[name].health.is_unreachable
+            for name in was_late - late
+        ):
+            self._postponed_until_s = now_s + _RETURN_PAUSE_S_MAX
+        delay_s = _POSTPONEMENT_S_MAX if now_s < self._postponed_until_s else 0.0
+        lost = [node for expiry_s, node in expired if now_s > expiry_s + delay_s]
+        if expired and not lost:  # An overdue expiry would make the monitor hurry.
+            first_s = min(expiry_s for expiry_s, _ in expired)
+            self.next_expiry_s = min(self._postponed_until_s, first_s + delay_s)
+        return lost
 
     def _plan_eviction_taint_updates(self, snapshot: CacheSnapshot, now_s: float) -> Iterator[Step]:
         nodes = [seen.health for seen in self._observations.values()]
