@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
+from decube.kit.errors import Compacted
 from decube.kit.net.addresses import PORT_MAX
 from decube.kube.kinds import NODES
 from decube.kube.networks import reserved_addresses_of_agents
@@ -28,6 +29,7 @@ from decube.model.reserved_addresses import (
     parse_reserved_address,
     reserve_port,
 )
+from decube.store.types import Revision
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -63,9 +65,9 @@ class ReservedAddressLister:
         self._built_in = reserved_addresses_of_agents(networks)
         self._servers: Sequence[ReservedAddressFields] = ()
         self._without_nodes = self._built_in
-        self._nodes_by_entry: dict[object, _NodeAddresses | None] = {}
-        self._nodes: set[_NodeAddresses] = set()
-        self._node_changes = -1
+        self._nodes: dict[bytes, _NodeAddresses] = {}
+        self._seen = -1, Revision(0)
+        """The load and the revision of the cache that `_nodes` reflects."""
         self._complete: ReservedAddressSet | None = None
 
     def without_nodes(self) -> ReservedAddressSet:
@@ -84,7 +86,7 @@ class ReservedAddressLister:
         common = self.without_nodes()
         self._refresh_nodes()
         if self._complete is None:
-            nodes = sorted(self._nodes)
+            nodes = sorted(self._nodes.values())
             self._complete = ReservedAddressSet(
                 (*common.entries, *(entry for node in nodes for entry in _entries(node, common))),
                 {*common.machines, *(ip for node in nodes for ip in node.ips)}
@@ -93,16 +95,23 @@ class ReservedAddressLister:
         return self._complete
 
     def _refresh_nodes(self) -> None:
-        cache, known = self._watch_caches.for_kind(NODES).cache, self._nodes_by_entry
-        if cache.changes == self._node_changes:
-            return
-        self._node_changes = cache.changes
-        self._nodes_by_entry = {
-            entry: known[entry] if entry in known else _parse_node(entry.row.value)
-            for entry in cache.entries()
-        }
-        if (nodes := set(filter(None, self._nodes_by_entry.values()))) != self._nodes:
-            self._nodes, self._complete = nodes, None
+        """Parse the Nodes that have changed. In a large cluster, some status always has."""
+        cache = self._watch_caches.for_kind(NODES).cache
+        (loads, revision), self._seen = self._seen, (cache.loads, cache.revision)
+        keys = None
+        if loads == cache.loads:
+            with suppress(Compacted):
+                changes = cache.changes_between(revision, cache.revision)
+                keys = {e.row.key for change in changes for e in (change.before, change.after) if e}
+        if keys is None:
+            keys = {*self._nodes, *(entry.row.key for entry in cache.entries())}
+        for key in keys:
+            entry = cache.get(key)
+            node = None if entry is None else _parse_node(entry.row.value)
+            if node != self._nodes.pop(key, None):
+                self._complete = None
+            if node is not None:
+                self._nodes[key] = node
 
 
 def _parse_node(stored: bytes) -> _NodeAddresses | None:

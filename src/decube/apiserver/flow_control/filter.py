@@ -29,7 +29,8 @@ if TYPE_CHECKING:
     from decube.kube.api import FlowSchemaSpec, PriorityLevelConfiguration
     from decube.registry.cache.watch_caches import WatchCacheManager
 
-_CACHED_MAX: Final = 4096
+_CACHED_MAX: Final = 32_768
+"""Each of 5,000 idle agents repeats three kinds of requests."""
 _NAMESPACE_LENGTH_MAX: Final = 63
 _METRIC: Final = "apiserver_flowcontrol_"
 

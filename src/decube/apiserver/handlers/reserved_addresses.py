@@ -33,6 +33,8 @@ class ReservedAddressHandler:
         self._access = access
         self._reserved = ReservedAddressSet()
         self._version = "empty"
+        self._encoded_fields = _split_fields(msgspec.json.encode(self._reserved.fields))
+        """After a change, every agent fetches them."""
 
     async def handle(self, request: ApiRequest) -> Response:
         """Serve a user who may list Nodes, whose addresses it has. Raises `StatusError`."""
@@ -41,10 +43,15 @@ class ReservedAddressHandler:
         if self._lister is not None:
             await self._lister.wait_until_synced()
             if (reserved := self._lister.current()) is not self._reserved:
-                digest = sha256(msgspec.json.encode(reserved.fields)).hexdigest()
-                self._reserved, self._version = reserved, digest[:_VERSION_LENGTH]
+                self._reserved, encoded = reserved, msgspec.json.encode(reserved.fields)
+                self._version = sha256(encoded).hexdigest()[:_VERSION_LENGTH]
+                self._encoded_fields = _split_fields(encoded)
         is_known = request.query.get("version") == self._version
-        fields = {} if is_known else msgspec.to_builtins(self._reserved.fields)
+        fields: dict[str, object] = {} if is_known else {**self._encoded_fields}
         if self.virtual_addresses:
             fields["virtualAddresses"] = msgspec.to_builtins(self.virtual_addresses)
         return json_response({"version": self._version, **fields})
+
+
+def _split_fields(encoded: bytes) -> dict[str, msgspec.Raw]:
+    return msgspec.json.decode(encoded, type=dict[str, msgspec.Raw])

@@ -178,7 +178,7 @@ def credential_id(content: bytes) -> str:
     return sha256(content).hexdigest()[:32]
 
 
-@lru_cache(maxsize=1024)
+@lru_cache(maxsize=_USES_MAX)
 def describe_certificate(der: bytes) -> tuple[str, str]:
     """Return the id of a verified certificate, and the name of its CA."""
     return credential_id(der), x509.load_der_x509_certificate(der).issuer.rfc4514_string()
