@@ -189,7 +189,9 @@ class NodeStatusUpdater:
         """
         await self._clock.sleep(_NOT_READY_INTERVAL_S)
         if failures > 1:
-            await wait_at_most(self._problems.changed.wait(), _RETRY_INTERVAL_S)
+            # Half of the streams' jitter, so that heartbeats reach a restarted server first.
+            delay_s = _RETRY_INTERVAL_S + self._api.reconnection_jitter_s() / 2
+            await wait_at_most(self._problems.changed.wait(), delay_s)
         elif self._is_ready and not failures:
             await wait_at_most(
                 self._problems.changed.wait(), RENEW_INTERVAL_S - _NOT_READY_INTERVAL_S

@@ -7,6 +7,7 @@ which then stays half a megabyte larger.
 from __future__ import annotations
 
 import asyncio
+import math
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import structlog
@@ -52,7 +53,11 @@ async def report_resource_usage_periodically(
     clock: Clock,
     observe: Callable[[NodeUsage], Awaitable[None]],
 ) -> None:
-    """Pass CPU and memory usage to `observe` and the API server every 10 s, until cancelled."""
+    """Pass CPU and memory usage to `observe` and the API server every 10 s, until cancelled.
+
+    In a large cluster, the server gets only every second or third sample.
+    """
+    unreported_s = math.inf
     previous: dict[str, ContainerUsageSample] = {}
     busy_ns, since_s = read_host_cpu_times().busy_ns, clock.monotonic_s()
     while True:
@@ -65,13 +70,15 @@ async def report_resource_usage_periodically(
             cpu_nano_cores=round((now_ns - busy_ns) / (now_s - since_s)),
             memory_bytes=memory.total_bytes - memory.available_bytes,
         )
-        busy_ns, since_s = now_ns, now_s
+        busy_ns, since_s, unreported_s = now_ns, now_s, unreported_s + _INTERVAL_S
         try:
             samples = await sample_container_usage(runtime, clock)
             node = replace(node, pods=_pod_usage_between_samples(samples, previous))
             previous = samples
             await observe(node)
-            await api.call("POST", NODE_REPORTS.path(), {"nodes": [node]})
+            if unreported_s >= api.poll_interval_s(_INTERVAL_S):
+                await api.call("POST", NODE_REPORTS.path(), {"nodes": [node]})
+                unreported_s = 0.0
         except DecubeError as error:
             _log.debug("cannot report resource usage", error=error.message)
 

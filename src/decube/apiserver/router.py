@@ -55,7 +55,12 @@ from decube.apiserver.identity.revocations import TokenRevocationCache
 from decube.apiserver.identity.token_key import KEYS_PATH, TokenSigningKey
 from decube.apiserver.job_resources.kinds import JOBS_PATH
 from decube.apiserver.openapi.handler import openapi_v3_response
-from decube.apiserver.streaming.handler import AGENTS_PATH, STREAMING_SUBRESOURCES, PodStreamHandler
+from decube.apiserver.streaming.handler import (
+    AGENTS_PATH,
+    STREAMING_SUBRESOURCES,
+    PodStreamHandler,
+    authorize_agent_path,
+)
 from decube.apiserver.tables.convertor import partial_object_metadata
 from decube.images.references import IMAGES_PATH
 from decube.kit.architecture import cpu_architecture
@@ -90,6 +95,7 @@ if TYPE_CHECKING:
     from decube.apiserver.plans.handler import PlanHandler
     from decube.apiserver.policy_addresses.publisher import NetworkPolicyPeerIpPublisher
     from decube.apiserver.streaming.agent_connections import AgentConnectionBroker
+    from decube.apiserver.watch_stream.handler import WatchStreamHandler
     from decube.backups.server.service import BackupService
     from decube.backups.server.sessions import Session
     from decube.images.server.service import ImageService
@@ -355,6 +361,12 @@ class Router:
         return ReservedAddressHandler(self._registry.reserved, self.access)
 
     @cached_property
+    def _watch_streams(self) -> WatchStreamHandler:
+        from decube.apiserver.watch_stream import handler  # noqa: PLC0415 - only with nodes
+
+        return handler.WatchStreamHandler(self.watch_caches, self._reads, self.access)
+
+    @cached_property
     def _monitoring(self) -> MonitoringHandler:
         from decube.apiserver.monitoring import handler  # noqa: PLC0415 - only with nodes
 
@@ -390,8 +402,7 @@ class Router:
         if request.path.startswith(PLAN_PATH) and self._machine_plans is not None:
             return await self._route_machine_plan_request(self._machine_plans, request)
         if request.path.startswith(AGENTS_PATH):
-            user = await self.access.authenticate_request(request)
-            return await self._pod_streams.handle_request_from_node_agent(user, request)
+            return await self._route_agent_request(request)
         if (request.method, request.path) == ("GET", NETWORKS_PATH):
             await self.access.authenticate_request(request)
             return json_response(self._registry.networks.to_fields())
@@ -403,6 +414,13 @@ class Router:
             node = request.path.removeprefix(VIRTUAL_ADDRESSES_PATH)
             return await self._virtual_addresses.handle(user, request, node)
         return await self._node_join.handle(request)
+
+    async def _route_agent_request(self, request: ApiRequest) -> ChunkedResponse | HijackedResponse:
+        user = await self.access.authenticate_request(request)
+        node, rest = authorize_agent_path(user, request)
+        if (request.method, rest) == ("POST", "watches"):
+            return await self._watch_streams.handle(user, node, request)
+        return await self._pod_streams.handle_request_from_node_agent(user, request)
 
     async def _route_inspection_request(
         self, request: ApiRequest

@@ -31,6 +31,7 @@ from decube.agent.node_state.problems import (
     NodeProblemTracker,
     NodeProblemType,
 )
+from decube.agent.node_state.watch_stream import WatchStream
 from decube.client.kubernetes.client import KubernetesClient
 from decube.kit.clock import SystemClock
 from decube.kit.net.ip_families import ip_family_of
@@ -182,8 +183,11 @@ class NetworkNode:
             membership = PeerNodeTracker(
                 api, own.name, lambda: update(membership.mode, membership.peers), problems, clock
             )
+            watches = api.multiplexer = WatchStream(api, own.name)
             update(None, {})
-            await run_all(reconciler.run(), paths.run(), firewall.run(), membership.run())
+            await run_all(
+                reconciler.run(), paths.run(), firewall.run(), membership.run(), watches.run()
+            )
 
 
 def exchange_datagrams(

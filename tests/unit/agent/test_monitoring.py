@@ -63,6 +63,20 @@ async def test_reports_outlive_an_outage_and_a_restart_but_expire(tmp_path: Path
     assert received == [b'["kept"]']
 
 
+async def test_a_new_report_overtakes_a_backlog(tmp_path: Path) -> None:
+    outbox, received = Outbox(tmp_path, "/", 60, ManualClock()), list[bytes]()
+
+    async def post(body: bytes) -> None:
+        if not received:
+            await outbox.add(Note("new"))
+        received.append(body)
+
+    for text in ("oldest", "old"):
+        await outbox.add(Note(text))
+    await outbox.deliver(post, set())
+    assert received == [b'["old"]', b'["new"]', b'["oldest"]']
+
+
 async def test_a_report_that_cannot_be_saved_is_delivered(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     outbox, received = Outbox(tmp_path / "file" / "outbox", "/", 60, ManualClock()), []

@@ -87,8 +87,14 @@ class Outbox:
                 with suppress(OSError):
                     (self._directory / str(key)).unlink()
 
-    async def run(self, servers: ApiServerAddressTracker) -> None:
-        """Deliver to the servers as they come and go, until cancelled."""
+    async def run(
+        self, servers: ApiServerAddressTracker, jitter_s: Callable[[], float] = lambda: 0.0
+    ) -> None:
+        """Deliver to the servers as they come and go, until cancelled.
+
+        Each report first waits for `jitter_s`: all agents have one at the start of a minute, and
+        all their old ones for a server that returns.
+        """
         senders: dict[ServerAddress, asyncio.Task[None]] = {}
         addresses: frozenset[ServerAddress] = frozenset()
         try:
@@ -103,13 +109,16 @@ class Outbox:
                     if address not in addresses:
                         await cancel_and_wait(senders.pop(address))
                 for address in addresses - senders.keys():
-                    delivery = self._deliver_to_server(servers, address)
+                    delivery = self._deliver_to_server(servers, address, jitter_s)
                     senders[address] = asyncio.create_task(delivery, name="agent-outbox")
         finally:
             await cancel_and_wait(*senders.values())
 
     async def _deliver_to_server(
-        self, servers: ApiServerAddressTracker, address: ServerAddress
+        self,
+        servers: ApiServerAddressTracker,
+        address: ServerAddress,
+        jitter_s: Callable[[], float],
     ) -> None:
         config = servers.client_config
         destination = config.destination._replace(
@@ -117,6 +126,8 @@ class Outbox:
         )
 
         async def post(body: bytes) -> None:
+            if delay_s := jitter_s():
+                await self._clock.sleep(delay_s)
             # Reports are rare, and an idle connection would cost each server memory.
             api = KubernetesClient(config._replace(destination=destination))
             try:
@@ -145,7 +156,8 @@ class Outbox:
     async def deliver(self, post: Callable[[bytes], Awaitable[None]], delivered: set[int]) -> None:
         """Post the reports that are not in `delivered`, and add them. Raises `DecubeError`."""
         delivered.intersection_update(self._reports)
-        for key in sorted(self._reports.keys() - delivered, reverse=True):
+        # The newest first, also one that is added meanwhile.
+        while key := next((key for key in reversed(self._reports) if key not in delivered), 0):
             try:
                 await post(await asyncio.to_thread(self._read, key))
             except (KeyError, OSError, zlib.error, Invalid, TooLarge) as error:

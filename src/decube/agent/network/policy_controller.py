@@ -81,6 +81,7 @@ class NetworkPolicyController:
         self._saved = NftablesRulesFile(data_directory, TABLE_NAME, problems, clock)
         self._families = families
         self._problems = problems
+        self._api = api
         self._config = config
         self._runtime = runtime
         self._clock = clock
@@ -95,6 +96,7 @@ class NetworkPolicyController:
         self._needs_full_sync = False
         self._unsynced = {"pods", "policies", "addresses"}
         self._has_synced = asyncio.Event()
+        self._has_had_policies = asyncio.Event()
         self._needs_sync = asyncio.Event()
         self._table_lock = asyncio.Lock()
 
@@ -192,10 +194,15 @@ class NetworkPolicyController:
                 self._policies.pop(key, None)
                 if policy is not None and (parsed := parse_network_policy(policy, self._families)):
                     self._policies[key] = parsed
+            if self._informer.objects:
+                self._has_had_policies.set()
+            elif not self._has_had_policies.is_set():
+                self._mark_cache_synced("addresses")
             self._mark_cache_synced("policies")
             self._invalidate_desired_chains()
 
     async def _watch_policy_peer_ips(self) -> None:
+        await self._has_had_policies.wait()  # Until then, each agent saves a connection.
         backoff, failures = Backoff(_BACKOFF, clock=self._clock), 0
         while True:
             try:
@@ -212,7 +219,7 @@ class NetworkPolicyController:
                 if failures >= _FAILURE_THRESHOLD and self._policies:
                     message = f"the addresses of pods for policies are outdated: {error.message}"
                     self._problems.report(_ADDRESSES_UNAVAILABLE, message)
-            await backoff.pause()
+            await self._clock.sleep(backoff.next_delay_s() + self._api.reconnection_jitter_s())
 
     async def _stream_policy_peer_ip_updates(self) -> AsyncIterator[PeerPodIpUpdate]:
         """Yield changes to the IPs of pods that NetworkPolicies select. Raises `DecubeError`."""

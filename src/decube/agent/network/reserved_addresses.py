@@ -197,8 +197,8 @@ class ReservedAddressTracker:
                 self.machine.has_synced = True
             if (self._of_cluster, self.machine.has_synced) != before:
                 self._publish()
-            has_synced = self.machine.has_synced
-            await self._clock.sleep(_PERIOD_S if has_synced else _FIRST_RESPONSE_RETRY_S)
+            has_synced, period_s = self.machine.has_synced, api.poll_interval_s(_PERIOD_S)
+            await self._clock.sleep(period_s if has_synced else _FIRST_RESPONSE_RETRY_S)
 
     async def _fetch(self, api: KubernetesClient) -> None:
         """Fetch and save the cluster's set if it has changed. Raises `Unavailable`."""

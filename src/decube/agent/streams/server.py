@@ -28,6 +28,8 @@ from decube.kit.net.addresses import Address
 from decube.kit.tasks import cancel_and_wait
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from decube.agent.api_servers import ApiServerAddressTracker
     from decube.agent.backups.activation import NodeBackups
     from decube.agent.kubelet_api.api import KubeletApi
@@ -61,7 +63,9 @@ class PodStreamingServer:
         node: PodWorkerDependencies,
         kubelet: KubeletApi,
         backups: NodeBackups,
+        reconnection_jitter_s: Callable[[], float] = lambda: 0.0,
     ) -> None:
+        self._reconnection_jitter_s = reconnection_jitter_s
         self._kubelet = kubelet
         self._backups = backups
         self._servers = servers
@@ -103,7 +107,7 @@ class PodStreamingServer:
                     )
                 except Exception:  # noqa: BLE001 - the root of this server's task
                     _log.exception("watching stream requests failed", server=address.host)
-                await asyncio.sleep(_RETRY_S)
+                await asyncio.sleep(_RETRY_S + self._reconnection_jitter_s())
         finally:
             http.close()
 

@@ -1,8 +1,8 @@
 """Writes the projected volumes of pods, and rewrites each when one of its sources changes.
 
 Like the kubelet's `watchBasedManager`, the agent has one watch for each ConfigMap and Secret in a
-volume, because a node may not list them. A watch only marks volumes as stale: each write reads its
-sources anew, so the agent keeps no Secret in its own memory.
+volume, because a node may not list them. They share the agent's watch stream. A watch only marks
+volumes as stale: each write reads its sources anew, so the agent keeps no Secret in its own memory.
 
 Everything but a plain ConfigMap is written to a tmpfs. A volume that an older agent wrote to the
 disk stays there while a container uses it, because that container would not see a new mount.
@@ -39,6 +39,7 @@ from decube.kit.errors import DecubeError, Denied, Exhausted, Unavailable
 from decube.kit.tasks import map_in_batches, run_all, wait_at_most
 from decube.kube.metadata import uid_of
 from decube.kube.resize import resources_by_container
+from decube.kube.watch_stream.views import VERSION_VIEW, version_view
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Coroutine, Hashable, Iterator, Mapping
@@ -50,7 +51,7 @@ if TYPE_CHECKING:
     from decube.agent.volumes.pod_directories import PodDirectoryStore
     from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
-    from decube.kube.api import ConfigMap, Pod, Secret, Volume
+    from decube.kube.api import Pod, Volume
 
 _TOKEN_CHECK_INTERVAL_S: Final = 20.0
 """The shortest-lived token is due two minutes before it expires."""
@@ -231,8 +232,8 @@ class ProjectedVolumeManager:
         """
         query = {"fieldSelector": source.field_selector}
         # A ClusterTrustBundle reads like one of these that is not immutable.
-        informer: Informer[ConfigMap | Secret] = Informer(
-            self._api, source.kind, query, _strip_object_for_cache, source.namespace
+        informer = Informer(
+            self._api, source.kind, query, version_view, source.namespace, view=VERSION_VIEW
         )
         is_initial_list, rejections = True, 0
 
@@ -342,20 +343,6 @@ def _ensure_tmpfs_and_write_files(
 def _lacks_required_tmpfs_mount(spec: Volume, path: Path) -> bool:
     """Return whether a tmpfs must still be mounted for a volume. A `configMap` needs none."""
     return "configMap" not in spec and not path.is_mount()
-
-
-def _strip_object_for_cache(item: ConfigMap | Secret) -> ConfigMap | Secret:
-    """Reduce a watched object to its namespace, name, `resourceVersion` and `immutable`."""
-    metadata = item["metadata"]
-    stripped: ConfigMap = {
-        "metadata": {
-            "namespace": metadata.get("namespace", ""),
-            "name": metadata["name"],
-            "resourceVersion": metadata.get("resourceVersion", ""),
-        },
-        "immutable": item.get("immutable", False),
-    }
-    return stripped
 
 
 def _mutable_downward_api_fields(pod: Pod) -> tuple[object, ...]:

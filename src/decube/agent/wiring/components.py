@@ -20,6 +20,7 @@ from decube.agent.network.policy_controller import NetworkPolicyController
 from decube.agent.node_addresses import NodeAddressConfig, NodeAddressTracker
 from decube.agent.node_state.problems import NodeProblemTracker
 from decube.agent.node_state.services import ServiceAndEndpointInformers
+from decube.agent.node_state.watch_stream import WatchStream
 from decube.agent.node_status import NodeStatusUpdater
 from decube.agent.node_status_builder import NodeStatusBuilder
 from decube.agent.pods.context import PodWorkerDependencies
@@ -57,6 +58,7 @@ class AgentComponents:
         clock: Clock,
     ) -> None:
         self.options, self.servers, self.api, self.clock = options, servers, api, clock
+        self.watches = api.multiplexer = WatchStream(api, options.name)
         problems = NodeProblemTracker(owns_network=options.cni_choice == "decube")
         self.problems = problems
         self.addresses = NodeAddressTracker(

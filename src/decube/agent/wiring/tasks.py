@@ -61,6 +61,7 @@ def background_tasks(
         "cni": partial(cni.run, agent.api, agent.clock),
         "node-status": partial(agent.node_status.run, lambda: ready(agent.addresses.primary_ip)),
         "addresses": agent.addresses.run,
+        "watches": agent.watches.run,
         "own-node": agent.nodes.run,
         "services": services.run,
         "servers": partial(servers.run, services),
@@ -79,7 +80,9 @@ def background_tasks(
         "storage-limits": partial(evict_pods_over_storage_limits, node, agent.pods),
         "memory": partial(_malloc_trim_periodically, agent.clock),
         "package": partial(installed_package().watch, partial(_report_package_problem, agent)),
-        "streams": PodStreamingServer(servers, node, agent.kubelet_api, backups).run,
+        "streams": PodStreamingServer(
+            servers, node, agent.kubelet_api, backups, agent.watches.reconnection_jitter_s
+        ).run,
         "backups": backups.run,
         "devices": agent.devices.run,
         **_storage_tasks(agent),
@@ -117,7 +120,9 @@ def _monitoring_tasks(agent: AgentComponents) -> dict[str, Loop]:
             agent.clock,
             history.observe,
         ),
-        "usage-history": partial(history.outbox.run, agent.servers),
+        "usage-history": partial(
+            history.outbox.run, agent.servers, lambda: 2 * agent.watches.reconnection_jitter_s()
+        ),
         "disk-usage": history.measure_disks_periodically,
         "last-logs": partial(agent.node.last_logs.outbox.run, agent.servers),
     }

@@ -109,6 +109,8 @@ class ApiServerAccessControl:
                     self.authorize_resource_request(user, request.target, request.query)
             except StatusError as error:
                 raise Denied(error.message) from error
+            if request.reauthorize_parts is not None:
+                request.reauthorize_parts()
 
         return Permit((credential, session_of(scope), user), reauthenticate, reauthorize)
 

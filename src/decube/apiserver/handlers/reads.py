@@ -44,11 +44,13 @@ from decube.store.revisions import read_current_revision
 from decube.store.types import LATEST, KeyValue, Revision
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable
+    from collections.abc import AsyncGenerator, Callable, Collection
+    from contextlib import AbstractContextManager
 
     from decube.apiserver.http.request import ApiRequest
     from decube.apiserver.http.request_info import QueryParameters, ResourceRequest
     from decube.kit.clock import Clock
+    from decube.kube.kinds import ResourceKind
     from decube.kube.metadata import Object
     from decube.registry.cache.listers import ObjectLister
     from decube.registry.cache.watch_cache import CacheWatcher, WatchCache, WatchEvent
@@ -81,6 +83,14 @@ class ReadHandler:
         self._clock = clock
         self._lists = InFlightLimiter("lists", limits.lists, limits.lists_per_user)
         self._watches = InFlightLimiter("watches", limits.watches, limits.watches_per_user)
+
+    def hold_watch_slot(self, user: str) -> AbstractContextManager[None]:
+        """Count a stream as one of a user's watches. Raises `StatusError` at the limit."""
+        return self._watches.hold_in_flight_slot(user)
+
+    async def find_fresh_caches(self, kinds: Collection[ResourceKind]) -> set[ResourceKind]:
+        """Wait briefly for caches to catch up with the store, and return the kinds that have."""
+        return await self._delegator.find_fresh_caches(kinds)
 
     async def get(self, target: ResourceRequest, query: QueryParameters, accept: str) -> Response:
         """Return one object in the format that `Accept` asks for. Raises `StatusError`."""

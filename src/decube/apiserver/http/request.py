@@ -55,6 +55,8 @@ class ApiRequest:
         """The response headers that name its FlowSchema and priority level."""
         self.seat_releaser: Callable[[], None] | None = None
         """Set while the request occupies a seat of its priority level."""
+        self.reauthorize_parts: Callable[[], None] | None = None
+        """Set by a stream of several watches, to end those that the user may no longer have."""
         self.write_options: WriteOptions | None = None
         self.content = b""
         """The body of a write, once it was read."""

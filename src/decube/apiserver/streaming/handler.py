@@ -154,9 +154,7 @@ class PodStreamHandler:
         POST NODE/links/ID           the connection that the agent opens for one such request
         GET  NODE/policy-addresses   the pod IPs that its NetworkPolicies select
         """
-        node, _, rest = request.path.removeprefix(AGENTS_PATH).partition("/")
-        if (not node or node_name_of_user(user) != node) and ADMINISTRATORS not in user.groups:
-            raise StatusError("Forbidden", f'"{user.name}" is not the agent of node "{node}"')
+        node, rest = authorize_agent_path(user, request)
         if (request.method, rest) == ("GET", "tasks"):
             return ChunkedResponse(self._links.stream_dial_back_requests(node), is_endless=True)
         if (request.method, rest) == ("GET", "policy-addresses"):
@@ -165,6 +163,14 @@ class PodStreamHandler:
         if (request.method, kind) == ("POST", "links"):
             return HijackedResponse(partial(self._links.accept_dial_back_connection, link_id))
         raise path_not_found_error()
+
+
+def authorize_agent_path(user: User, request: ApiRequest) -> tuple[str, str]:
+    """Return the node and the rest of a path that only its agent may use. Raises `StatusError`."""
+    node, _, rest = request.path.removeprefix(AGENTS_PATH).partition("/")
+    if (not node or node_name_of_user(user) != node) and ADMINISTRATORS not in user.groups:
+        raise StatusError("Forbidden", f'"{user.name}" is not the agent of node "{node}"')
+    return node, rest
 
 
 def _canonical_query_for_node_agent(request: ApiRequest) -> str:

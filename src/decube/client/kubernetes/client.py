@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
 
     from decube.client.kubernetes.kubeconfig import ClientConfig
+    from decube.client.kubernetes.multiplexer import WatchMultiplexer
     from decube.client.kubernetes.resource import TypedResource
     from decube.kit.http.async_connections import Streams
 
@@ -49,6 +50,8 @@ class KubernetesClient:
         on_warning: Callable[[str], None] | None = None,
     ) -> None:
         """`on_warning` gets each warning of the server about a write."""
+        self.multiplexer: WatchMultiplexer | None = None
+        """If set, informers use it instead of their own lists and watches where they can."""
         self._on_warning = on_warning
         self._http = HttpClient(config.destination, repeats_writes=repeats_writes)
         self._credentials = config.credentials
@@ -61,6 +64,14 @@ class KubernetesClient:
         client = copy.copy(self)
         client._timeout_s = timeout_s  # noqa: SLF001 - the same class
         return client
+
+    def reconnection_jitter_s(self) -> float:
+        """Return a random delay that spreads the reconnections of a large cluster's agents."""
+        return 0.0 if self.multiplexer is None else self.multiplexer.reconnection_jitter_s()
+
+    def poll_interval_s(self, usual_s: float) -> float:
+        """Return the interval of a periodic request, which is longer in a large cluster."""
+        return usual_s if self.multiplexer is None else self.multiplexer.poll_interval_s(usual_s)
 
     async def select_ready_server(self) -> None:
         """Of several servers, prefer one that is ready: one without a majority also connects."""

@@ -13,9 +13,10 @@ import structlog
 from typing_extensions import TypeVar
 
 from decube.client.kubernetes.list_watch import ListWatch
+from decube.client.kubernetes.multiplexer import WatchSelection
 from decube.client.kubernetes.resource import field_query
 from decube.kit.backoff import Backoff, BackoffPolicy
-from decube.kit.errors import Compacted, DecubeError, Exhausted, Unauthenticated
+from decube.kit.errors import Compacted, DecubeError, Exhausted, Unauthenticated, Unavailable
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping
@@ -42,15 +43,18 @@ class Informer(Generic[ObjectT]):
 
     `query` holds selectors. `transform` drops fields before an object is cached, like client-go's
     `TransformFunc`; it must keep the metadata. Without `namespace`, it covers all of them.
+    With a multiplexer, the server sends only a `view` of each object, which `transform` then gets.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - all but two have defaults
         self,
         api: KubernetesClient,
         resource: TypedResource[ObjectT],
         query: Mapping[str, str] | None = None,
         transform: Callable[[ObjectT], ObjectT] = lambda item: item,
         namespace: str = "",
+        *,
+        view: str = "",
     ) -> None:
         self.objects: dict[ObjectKey, ObjectT] = {}
         self._api = api
@@ -58,8 +62,9 @@ class Informer(Generic[ObjectT]):
         self._query = query or {}
         self._transform = transform
         self._namespace = namespace
+        self._view = view
 
-    async def changes(
+    async def changes(  # noqa: C901 - the states of a reflector
         self, on_error: Callable[[DecubeError], None] = lambda _: None
     ) -> AsyncGenerator[list[Change[ObjectT]]]:
         """Yield the initial list, then each batch of changes, like `Reflector.ListAndWatch`.
@@ -68,8 +73,15 @@ class Informer(Generic[ObjectT]):
         are passed to `on_error`, like client-go's `WatchErrorHandler`, and retried.
         """
         version, is_interrupted, selection = "", False, (self._resource, self._query)
-        backoff = Backoff(_OVERLOAD_RETRIES)
+        backoff, may_multiplex = Backoff(_OVERLOAD_RETRIES), True
         while True:
+            if may_multiplex:
+                async with aclosing(self._multiplexed_changes(on_error)) as batches:
+                    async for changes in batches:
+                        version = ""
+                        yield changes
+            # Only after a watch has ended or the server has failed can the next try be different.
+            may_multiplex = False
             try:
                 if not version:
                     items, version = await self._api.list(*selection, self._namespace)
@@ -81,6 +93,7 @@ class Informer(Generic[ObjectT]):
                         is_interrupted = False
                         yield self._apply_watch_event(events)
                         version = _resource_version_of(events[-1][1])
+                may_multiplex = True
             except Unauthenticated:
                 raise
             except Compacted:
@@ -89,9 +102,30 @@ class Informer(Generic[ObjectT]):
                 if not is_interrupted:
                     resource = self._resource.resource
                     _log.warning("watch is interrupted", resource=resource, error=str(error))
-                is_interrupted = True
+                is_interrupted, may_multiplex = True, isinstance(error, Unavailable)
                 on_error(error)
                 await (backoff.pause() if isinstance(error, Exhausted) else asyncio.sleep(_RETRY_S))
+
+    async def _multiplexed_changes(
+        self, on_error: Callable[[DecubeError], None]
+    ) -> AsyncGenerator[list[Change[ObjectT]]]:
+        """Yield the changes from the client's multiplexer, for as long as that carries them."""
+        if (multiplexer := self._api.multiplexer) is None:
+            return
+        watched = WatchSelection(self._resource.resource, self._namespace, self._query, self._view)
+        is_first = True
+        async with aclosing(multiplexer.follow(watched, self._transform, on_error)) as batches:
+            async for batch in batches:
+                if is_first:
+                    is_first = False
+                    yield self._replace({key: item for key, item in batch.items() if item})
+                    continue
+                for key, item in batch.items():
+                    if item is None:
+                        self.objects.pop(key, None)
+                    else:
+                        self.objects[key] = item
+                yield [Change(key, item) for key, item in batch.items()]
 
     def _replace(self, listed: dict[ObjectKey, ObjectT]) -> list[Change[ObjectT]]:
         """Replace the cache after a relist, and return the changes that the watch missed."""
@@ -100,7 +134,7 @@ class Informer(Generic[ObjectT]):
         changes += (
             Change(key, item)
             for key, item in listed.items()
-            if key not in cached or _resource_version_of(cached[key]) != _resource_version_of(item)
+            if key not in cached or _has_changed(cached[key], item)
         )
         return changes
 
@@ -186,6 +220,12 @@ async def watch_object(
     async with aclosing(selection.events(reconnector)) as events:
         async for event_type, rows in events:
             yield cast("ObjectT", rows[0].item) if rows and event_type != "DELETED" else None
+
+
+def _has_changed(old: Mapping[str, Any], new: Mapping[str, Any]) -> bool:
+    """Compare the versions, or the content if a view has none."""
+    version = new["metadata"].get("resourceVersion")
+    return bool(version != old["metadata"].get("resourceVersion") if version else old != new)
 
 
 def _key_of(item: Mapping[str, Any]) -> ObjectKey:

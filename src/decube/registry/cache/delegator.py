@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.kit.tasks import cooperative_batches
+from decube.kit.tasks import cooperative_batches, run_all, wait_at_most
 from decube.kube.kinds import SECRETS
 from decube.registry.cache.freshness import CacheFreshnessChecker
 from decube.registry.cache.indexed_listing import (
@@ -42,7 +42,7 @@ from decube.store.types import LATEST
 from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Collection
 
     from decube.kube.kinds import ResourceKind
     from decube.registry.cache.watch_cache import WatchCache
@@ -56,6 +56,7 @@ if TYPE_CHECKING:
 _DIRECT_GETS_MAX: Final = 1
 """The revision and the progress take two round trips, the object one. So only a batch gains."""
 _SCAN_BATCH_SIZE: Final = 256
+_CATCH_UP_S_MAX: Final = 5.0
 
 
 class CacheDelegator:
@@ -117,6 +118,30 @@ class CacheDelegator:
             return await read_stored_object(store, kind, namespace, name)
         finally:
             self._gets_in_flight[watch_cache] -= 1
+
+    async def find_fresh_caches(self, kinds: Collection[ResourceKind]) -> set[ResourceKind]:
+        """Wait briefly for caches to catch up with the store, and return the kinds that have."""
+        caches = [self._watch_caches.for_kind(kind) for kind in kinds]
+        checkers = [self._get_freshness_checker(watch_cache) for watch_cache in caches]
+        # The most recent cache is the one that would show a rollback of the store.
+        newest = max(checkers, key=lambda checker: checker.cache.revision)
+        revision = await newest.read_store_revision()
+        lagging = {checker for checker in checkers if not checker.cache.has(revision)}
+
+        async def catch_up(checker: CacheFreshnessChecker) -> None:
+            # An old etcd only confirms the content, so the cache's revision can remain lower.
+            await checker.cache.wait_until(revision)
+            lagging.remove(checker)
+
+        if lagging:
+            await wait_at_most(run_all(*map(catch_up, list(lagging))), _CATCH_UP_S_MAX)
+        return {
+            watch_cache.kind
+            for watch_cache, checker in zip(caches, checkers, strict=True)
+            if watch_cache.has_synced
+            and checker not in lagging
+            and checker.is_fresh_at_revision(checker.cache.revision)
+        }
 
     async def require_defined_versions(
         self, watch_cache: WatchCache, query: ListParameters

@@ -279,7 +279,7 @@ class WatchCache:
         Raises a 410 `StatusError` if the revision is too old.
         """
         await self._synced.wait()
-        scope = _index_key_for_watcher(namespace, selection)
+        scope = index_key_for_watcher(namespace, selection)
         subscription = CacheWatcher(self, scope, selection, revision)
         try:
             if any(self.cache.changes_between(Revision(revision), self.revision)):
@@ -287,8 +287,19 @@ class WatchCache:
         except Compacted as error:
             message = f"too old resource version: {revision} ({self.revision})"
             raise StatusError("Expired", message) from error
-        self._subscriptions.setdefault(scope, set()).add(subscription)
+        self.add_watcher(scope, subscription)
         return subscription
+
+    def add_watcher(self, scope: Scope, watcher: CacheWatcher) -> None:
+        """Pass the future events of a scope to a watcher, until `unsubscribe`."""
+        self._subscriptions.setdefault(scope, set()).add(watcher)
+
+    def entries_in_scope(self, scope: Scope) -> Iterable[Entry[IndexedObjectFields]]:
+        """Return the cached objects of a scope. Do not await while iterating."""
+        index, value = scope
+        if isinstance(value, bytes):
+            return filter(None, [self.cache.get(value)])
+        return self.cache.select(index, value) if index else self.cache.entries()
 
     def watchers(self) -> list[CacheWatcher]:
         """Return the current watches of clients."""
@@ -317,7 +328,7 @@ class WatchCache:
         self, namespace: str, selection: SelectionPredicate, subscription: CacheWatcher
     ) -> None:
         """Stop sending events to a watch."""
-        scope = _index_key_for_watcher(namespace, selection)
+        scope = index_key_for_watcher(namespace, selection)
         group = self._subscriptions.get(scope, set())
         group.discard(subscription)
         if not group:
@@ -333,7 +344,7 @@ def _watcher_index_keys_of_event(change: CacheEvent[IndexedObjectFields]) -> lis
     return scopes
 
 
-def _index_key_for_watcher(namespace: str, selection: SelectionPredicate) -> Scope:
+def index_key_for_watcher(namespace: str, selection: SelectionPredicate) -> Scope:
     """Return the key under which a watcher is indexed: the object, node or namespace it watches."""
     if name := selection.exact_match_value_of_field("metadata.name"):
         scope = namespace or selection.exact_match_value_of_field("metadata.namespace")

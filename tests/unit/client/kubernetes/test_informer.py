@@ -23,6 +23,8 @@ def item(name: str, version: str) -> dict[str, Any]:
 class Api:
     """An API with one object and the events that a test sends."""
 
+    multiplexer = None
+
     def __init__(self) -> None:
         self.events: asyncio.Queue[WatchEvents] = asyncio.Queue()
         self.requests: list[str] = []

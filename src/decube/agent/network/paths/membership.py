@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, Final
 
 from decube.agent.network.paths.peers import parse_peer_node
 from decube.agent.node_state.problems import NETWORK_DEGRADED, NodeProblemType
-from decube.client.kubernetes.informer import Informer, watch_object
+from decube.client.kubernetes.informer import Informer
+from decube.client.kubernetes.resource import field_query
 from decube.kit.backoff import Backoff, BackoffPolicy
-from decube.kit.errors import DecubeError, Denied, Unauthenticated
+from decube.kit.errors import DecubeError, Denied
 from decube.kit.tasks import run_all
 from decube.kube.kinds import CONFIG_MAPS, NODES
 from decube.kube.metadata import annotations_of
@@ -22,6 +23,7 @@ from decube.kube.pod_tunnel import (
     TUNNEL_MODES,
     WIREGUARD_KEY_ANNOTATION,
 )
+from decube.kube.watch_stream.views import PEER_VIEW, peer_view
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -85,7 +87,8 @@ class PeerNodeTracker:
         )
 
     async def _watch_peer_nodes(self) -> None:
-        informer, before = Informer(self._api, NODES, transform=_strip_node_for_cache), self.peers
+        informer = Informer(self._api, NODES, transform=peer_view, view=PEER_VIEW)
+        before = self.peers
         peers: dict[str, PeerNode] = {}
         self._invalid_nodes, self._own_annotations = {}, None
         async for changes in informer.changes():
@@ -119,21 +122,24 @@ class PeerNodeTracker:
         return peer if peer.addresses and peer.pod_cidrs else None
 
     async def _watch_tunnel_mode_config_map(self) -> None:
-        backoff = Backoff(_RETRIES, clock=self._clock)
+        namespace, name = TUNNEL_CONFIG_MAP
+
+        def raise_denial(error: DecubeError) -> None:
+            if isinstance(error, Denied):
+                raise error
+
         while True:
+            query = field_query({"metadata.name": name})
+            informer = Informer(self._api, CONFIG_MAPS, query, namespace=namespace)
             try:
-                async for found in watch_object(self._api, CONFIG_MAPS, *TUNNEL_CONFIG_MAP):
-                    backoff.reset()
-                    self._configured_mode = (found or {}).get("data", {}).get(TUNNEL_MODE_KEY, "")
+                async for _ in informer.changes(raise_denial):
+                    found = informer.objects.get(TUNNEL_CONFIG_MAP, {})
+                    self._configured_mode = found.get("data", {}).get(TUNNEL_MODE_KEY, "")
                     self._adopt_tunnel_mode_from_config_map()
             except Denied:  # The server predates the setting.
                 self._configured_mode = self._configured_mode or ""
                 self._adopt_tunnel_mode_from_config_map()
                 await self._clock.sleep(_OLD_SERVER_RETRY_S)
-            except Unauthenticated:
-                raise
-            except DecubeError:
-                await backoff.pause()
 
     def _adopt_tunnel_mode_from_config_map(self) -> None:
         """Adopt the inter-node tunnel mode, such as `wireguard`, from the cluster's ConfigMap.
@@ -187,25 +193,3 @@ class PeerNodeTracker:
         elif self._public_key:  # Until a restarted agent has read it, the published one stays.
             desired[WIREGUARD_KEY_ANNOTATION] = base64.b64encode(self._public_key).decode()
         return {name: value for name, value in desired.items() if current.get(name) != value}
-
-
-def _strip_node_for_cache(node: Node) -> Node:
-    """Drop most of a Node before it is cached: every agent has all of them in memory."""
-    metadata, status = node["metadata"], node.get("status", {})
-    return {
-        "metadata": {
-            "name": metadata["name"],
-            "resourceVersion": metadata["resourceVersion"],
-            "creationTimestamp": metadata.get("creationTimestamp") or "",
-            "annotations": metadata.get("annotations", {}),
-        },
-        "spec": node.get("spec", {}),
-        "status": {
-            "addresses": status.get("addresses", []),
-            "conditions": [
-                {"type": "Ready", "status": condition.get("status", "")}
-                for condition in status.get("conditions") or ()
-                if condition.get("type") == "Ready"
-            ],
-        },
-    }

@@ -1,0 +1,1 @@
+"""Serves all watches of an agent in one stream, from views that the agents share."""
