@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 
 from tools.bench import (
     access,
+    agents,
     aging,
     api,
     backups,
@@ -100,6 +101,7 @@ SECTIONS: dict[str, Callable[[Bench], Section]] = {
     "deployments": deployments.measure,
     "crds": crds.measure,
     "sizes": sizes.measure,
+    "agents": agents.measure,
     "aging": aging.measure,
 }
 
@@ -124,8 +126,8 @@ def options() -> argparse.Namespace:
     for option, default, what in (
         ("--aging-pods", Sizes.aging_pods, "aging: pods that come and go"),
         ("--crds", Sizes.crds, "crds: their largest number"),
-        ("--nodes", Sizes.nodes, "sizes: nodes of the large cluster"),
-        ("--pods", Sizes.pods, "sizes: pods of its last step"),
+        ("--nodes", Sizes.nodes, "sizes, agents: nodes of the large cluster"),
+        ("--pods", Sizes.pods, "sizes, agents: pods of its last step"),
     ):
         parser.add_argument(option, type=int, default=default, help=f"{what} ({default:,})")
     chosen = parser.parse_args()
