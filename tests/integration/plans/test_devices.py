@@ -9,7 +9,16 @@ from tests.support.orchestrator.devices import new_object, new_slice, new_templa
 from tests.support.plan_clusters import NOW, Object, new_cluster, workload
 
 from decube.plans.process import run_sandbox
-from decube.plans.types import AddMachines, Apply, Change, Drain, LoseMachine, PlanRequest, Report
+from decube.plans.types import (
+    AddMachines,
+    Apply,
+    Change,
+    Delete,
+    Drain,
+    LoseMachine,
+    PlanRequest,
+    Report,
+)
 
 
 def training(replicas: int, **spec: object) -> Object:
@@ -70,3 +79,15 @@ def test_an_extended_resource_is_planned_onto_the_devices_of_its_class(
 
     assert plan(cluster, serving(1)).verdict == "safe"
     assert "cannot allocate all claims" in str(plan(cluster, serving(2)).entries)
+
+
+@pytest.mark.parametrize(
+    ("resource", "name"), [("resourceclaimtemplates", "one"), ("deviceclasses", "gpu")]
+)
+def test_deleting_what_the_next_pod_needs_is_harm(
+    cluster: list[bytes], resource: str, name: str
+) -> None:
+    """It was called safe, because the running pod keeps its device."""
+    report = plan(cluster, Delete(group="resource.k8s.io", resource=resource, name=name))
+    assert report.verdict == "harm"
+    assert "cannot start new pods" in str(report.entries)

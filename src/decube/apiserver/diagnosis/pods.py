@@ -191,7 +191,7 @@ def _diagnose_unscheduled_pod(view: UserScopedLister, pod: Pod) -> Finding | Non
         step = _with_lost_nodes(step, lost_nodes_for_pod(view, pod))
     since = condition.get("lastTransitionTime") or ""
     finding = Finding(subject, "Unschedulable", f"cannot be scheduled: {detail}", step, since=since)
-    if detail.endswith("cannot allocate all claims") or "resourceclaim.resource" in detail:
+    if "cannot allocate all claims" in detail or "resourceclaim.resource" in detail:
         finding = finding.with_cause(lambda: next(diagnose_claims_of_pod(view, pod), None))
     if "volume" not in detail.lower():
         return finding
@@ -250,6 +250,8 @@ def _diagnose_devices(pod: Pod, status: ContainerStatus, waiting_message: str) -
     node = pod["spec"].get("nodeName")
     if waiting_message.startswith(pods.DEVICES_UNAVAILABLE):
         step = f"check the device plugin or DRA driver on {node}; see `decube manual devices`"
+        if "instead of nodeName" in waiting_message:
+            step = "create the pod again with a `nodeSelector` instead of `nodeName`"
         return Finding(subject, "DevicesUnavailable", waiting_message, step)
     has_succeeded = status.get("state", {}).get("terminated", {}).get("exitCode") == 0
     if status.get("ready") or has_succeeded:

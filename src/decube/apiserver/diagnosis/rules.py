@@ -100,10 +100,14 @@ def _diagnose_stuck_deletion(
 ) -> Finding | None:
     since = obj["metadata"]["deletionTimestamp"]  # It includes the grace period.
     detail, step = _deletion_blocker(subject, obj)
+    is_on_node = subject.kind is kinds.PODS and not obj["metadata"].get("finalizers")
+    if is_on_node and (error := view.last_warning_event_message(obj, "FailedReleaseDevices")):
+        step = "start or repair its DRA driver; see `decube manual devices#when-something-fails`"
+        message = f"is stuck in deletion: {error}"
+        return Finding(subject, "DevicesNotReleased", message, step, "warning", since)
     if not step or view.seconds_since(since) < STARTUP_S:
         return None
     message = f"is stuck in deletion: {detail}"
-    is_on_node = subject.kind is kinds.PODS and not obj["metadata"].get("finalizers")
     suspect = f"Node {obj['spec'].get('nodeName')}" if is_on_node else ""
     return Finding(subject, "Terminating", message, step, "warning", since, suspect=suspect)
 

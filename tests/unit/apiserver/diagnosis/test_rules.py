@@ -390,3 +390,13 @@ async def test_a_pod_that_waits_for_a_device_is_traced_to_its_claim() -> None:
     published = stored(kinds.RESOURCE_SLICES, "one")
     await check([*objects, published], "2 of the class large", "wait for a pod")
     await check([waiting(named, "device class a does not exist."), claim], "class a", "install")
+    mixed = "0/2 nodes are available: 1 cannot allocate all claims, 1 node(s) were unschedulable."
+    await check([waiting(named, mixed), claim], "2 of the class large")
+
+
+async def test_a_pod_whose_driver_is_gone_says_why_it_is_not_deleted() -> None:
+    """It only said that the node had not stopped it."""
+    kind, deleted = pod("a")
+    deleted["metadata"] |= DELETED
+    event = warning((kind, deleted), "FailedReleaseDevices", "the DRA driver a is not registered")
+    await check([(kind, deleted), event], "driver a is not registered", "repair its DRA driver")

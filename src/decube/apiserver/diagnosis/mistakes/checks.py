@@ -146,6 +146,7 @@ CHECKS: Final[Mapping[ResourceKind, tuple[_Check, ...]]] = {
 }
 CHECKED_KINDS: Final[tuple[ResourceKind, ...]] = (
     *CHECKS,
+    kinds.DEVICE_CLASSES,
     kinds.ENDPOINT_SLICES,
     kinds.INGRESS_CLASSES,
     kinds.LIMIT_RANGES,

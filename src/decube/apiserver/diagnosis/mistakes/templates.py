@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.kit.text import join_abbreviated
 from decube.kube import kinds, pods
+from decube.kube.devices.claims import device_requests_of
 from decube.kube.metadata import labels_of, name_of
 from decube.kube.service_accounts import is_token_volume
 from decube.registry.admission.plugins.limit_ranger import find_limit_range_violation
@@ -105,9 +106,25 @@ def check_references(view: UserScopedLister, template: Template) -> Iterator[Fin
             find_missing(view, kinds.SERVICE_ACCOUNTS, namespace, account),
             find_missing(view, kinds.RUNTIME_CLASSES, "", spec.get("runtimeClassName", "")),
         )
+        causes += _missing_device_references(view, namespace, spec)
         if not (priority := spec.get("priorityClassName", "")).startswith("system-"):
             causes.append(find_missing(view, kinds.PRIORITY_CLASSES, "", priority))
     yield from map(template.cannot_start, filter(None, causes))
+
+
+def _missing_device_references(
+    view: UserScopedLister, namespace: str, spec: api.PodSpec
+) -> Iterator[Finding | None]:
+    """Check the ResourceClaims and templates of a workload's pods, and the classes in them."""
+    for entry in spec.get("resourceClaims", ()):
+        kind, name = kinds.RESOURCE_CLAIMS, entry.get("resourceClaimName", "")
+        if not name:
+            kind, name = kinds.RESOURCE_CLAIM_TEMPLATES, entry.get("resourceClaimTemplateName", "")
+        yield find_missing(view, kind, namespace, name)
+        source = view.get(kind, namespace, name) if view.may_read(kind, namespace, name) else None
+        claim = (source or {}).get("spec", {})
+        for _, request in device_requests_of(claim.get("spec", claim)):
+            yield find_missing(view, kinds.DEVICE_CLASSES, "", request.get("deviceClassName", ""))
 
 
 def _required_config(spec: api.PodSpec) -> Iterator[_ConfigReference]:
