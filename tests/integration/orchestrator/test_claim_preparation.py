@@ -97,7 +97,11 @@ class Node:
 
     async def add_claim(self, name: str, device: str, *pods: Pod) -> None:
         """Create a claim as the scheduler leaves it."""
-        claim = await self.api.create(RESOURCE_CLAIMS, "default", new_claim(name, new_request("a")))
+        await self.api.create(RESOURCE_CLAIMS, "default", new_claim(name, new_request("a")))
+        await self.allocate(name, device, *pods)
+
+    async def allocate(self, name: str, device: str, *pods: Pod) -> None:
+        """Replace the allocation of a claim."""
         results = [{"request": "a", "driver": DRIVER, "pool": "one", "device": device}]
         # The server lacks these pods, and would release their claims if they were named as pods.
         consumers = [
@@ -105,9 +109,8 @@ class Node:
             for pod in pods
         ]
         status = {"allocation": {"devices": {"results": results}}, "reservedFor": consumers}
-        await self.api.update(
-            RESOURCE_CLAIMS, "default", name, {**claim, "status": status}, "status"
-        )
+        for patch in (dict.fromkeys(status), status):
+            await self.api.patch(RESOURCE_CLAIMS, "default", name, {"status": patch}, "status")
 
     def reasons(self) -> set[str]:
         return {problem.reason for problem in self.problems.messages}
@@ -189,6 +192,24 @@ async def test_a_device_waits_until_its_old_claim_is_unprepared(node: Node) -> N
         await devices.release(old)
         await devices.prepare_claims(new)
         await eventually(lambda: not node.reasons())
+
+
+async def test_a_claim_with_another_device_waits_until_its_old_one_is_unprepared(
+    node: Node,
+) -> None:
+    """The next pod of the claim got the old device, which the scheduler regards as free."""
+    old, new = new_pod(1, "moved"), new_pod(2, "moved")
+    await node.add_claim("moved", "gpu-0", old)
+    async with node.agent() as devices:
+        await devices.prepare_claims(old)
+        await node.allocate("moved", "gpu-1", new)
+        with pytest.raises(DecubeError, match="default/pod-1 still has the earlier devices"):
+            await devices.prepare_claims(new)
+        await devices.release(old)
+        await devices.prepare_claims(new)
+        await node.allocate("moved", "gpu-2", new)
+        await devices.prepare_claims(new)  # A new sandbox.
+    assert node.driver.calls == [*["prepare moved", "unprepare moved"] * 2, "prepare moved"]
 
 
 async def test_only_a_claim_that_the_driver_has_seen_must_be_unprepared(node: Node) -> None:

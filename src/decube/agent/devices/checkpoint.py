@@ -59,6 +59,8 @@ class ClaimRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     drivers: tuple[str, ...]
     exclusive_devices: frozenset[str] = frozenset()
     """As `DRIVER/POOL/DEVICE`: those that no other claim may have at the same time."""
+    results: frozenset[str] = frozenset()
+    """Identifies the allocation. A claim keeps its uid when it is released and allocated again."""
     devices: tuple[PreparedDevice, ...] | None = None
 
 

@@ -5,7 +5,7 @@ is followed by a `NodeUnprepareResources`. That a claim is prepared is only kept
 undoes a driver's work, so the first sandbox after a start of the agent repeats the call.
 
 The API server frees the devices of a pod that is deleted by force while it still runs. So a claim
-also waits here until no other claim has its devices.
+also waits here until no other claim has its devices, and until its own earlier ones are unprepared.
 """
 
 from __future__ import annotations
@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 
 _CALL_S_MAX: Final = 45.0
 """As the kubelet's, on which drivers rely."""
+_RESULT_FIELDS: Final = ("request", "driver", "pool", "device", "shareID")
 
 
 class ClaimPreparer:
@@ -62,14 +63,7 @@ class ClaimPreparer:
         """Take a pod's claims from it, and unprepare the unused ones. Raises `DecubeError`."""
         for claim in self._checkpoints.get(uid).claims:
             async with self._lock(claim):
-                if not any(other.uid == claim.uid for _, other in self._claims_of_others(uid)):
-                    self._prepared.pop(claim.uid, None)
-                    for driver in claim.drivers:
-                        await self._call_unprepare(driver, claim)
-                old = self._checkpoints.get(uid)
-                rest = tuple(other for other in old.claims if other.uid != claim.uid)
-                # Only in memory, because the disk may be full. The next agent repeats the call.
-                self._checkpoints.pods[uid] = msgspec.structs.replace(old, claims=rest)
+                await self._unprepare_claim(uid, claim)
 
     def devices_of(
         self, pod: Pod, claim_name: str, request: str
@@ -100,6 +94,9 @@ class ClaimPreparer:
 
     async def _prepare_claim(self, pod: Pod, claim: ClaimRecord) -> None:
         self._checkpoints.require_readable(uid_of(pod))
+        for old in self._checkpoints.get(uid_of(pod)).claims:
+            if old.uid == claim.uid and old.results != claim.results:  # As after a restore.
+                await self._unprepare_claim(uid_of(pod), old)
         self._require_no_conflict(uid_of(pod), claim)
         if claim.uid not in self._prepared:
             for driver in claim.drivers:
@@ -111,9 +108,24 @@ class ClaimPreparer:
             self._prepared[claim.uid] = msgspec.structs.replace(claim, devices=tuple(devices))
         self._record(pod, self._prepared[claim.uid])
 
+    async def _unprepare_claim(self, uid: str, claim: ClaimRecord) -> None:
+        if not any(other.uid == claim.uid for _, other in self._claims_of_others(uid)):
+            self._prepared.pop(claim.uid, None)
+            for driver in claim.drivers:
+                await self._call_unprepare(driver, claim)
+        old = self._checkpoints.get(uid)
+        rest = tuple(other for other in old.claims if other.uid != claim.uid)
+        # Only in memory, because the disk may be full. The next agent repeats the call.
+        self._checkpoints.pods[uid] = msgspec.structs.replace(old, claims=rest)
+
     def _require_no_conflict(self, uid: str, claim: ClaimRecord) -> None:
         for holder, other in self._claims_of_others(uid):
             if other.uid == claim.uid:
+                if other.results != claim.results:
+                    raise Unavailable(
+                        f"the pod {holder} still has the earlier devices of the ResourceClaim "
+                        f"{claim.name}"
+                    )
                 continue
             if (other.namespace, other.name) == (claim.namespace, claim.name):
                 raise Unavailable(  # Kubernetes' specs expect the kubelet's words.
@@ -204,6 +216,9 @@ def _new_record(pod: Pod, claim: Object) -> ClaimRecord:
             f"{result['driver']}/{result['pool']}/{result['device']}"
             for result in results
             if not result.get("adminAccess") and not result.get("shareID")
+        ),
+        results=frozenset(
+            " ".join(result.get(field, "") for field in _RESULT_FIELDS) for result in results
         ),
     )
 
