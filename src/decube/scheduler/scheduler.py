@@ -155,7 +155,7 @@ class Scheduler:
         """Schedule a batch of pods and write their bindings, separately for each gang of pods."""
         plan, gangs = SchedulingPlan(), dict[tuple[str, str], SchedulingPlan]()
         for count, pod in enumerate(pods, 1):
-            if count % _YIELD_INTERVAL == 0:
+            if count % _YIELD_INTERVAL == 0 or pod.info.resource_claims:  # A search can be long.
                 await asyncio.sleep(0)
             if not self._queue.is_queued_and_unchanged(pod):
                 continue

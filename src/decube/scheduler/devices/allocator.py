@@ -32,6 +32,8 @@ CANNOT_ALLOCATE: Final = "cannot allocate all claims"
 TIMED_OUT: Final = "timed out trying to allocate devices"
 _SEARCH_STEPS_MAX: Final = 20_000
 _STEPS_PER_GROUP: Final = 10
+_CANDIDATE_STEPS_MAX: Final = 100_000
+_KNOWN_SELECTORS_PER_STEP: Final = 4
 
 
 class Pick(NamedTuple):
@@ -53,7 +55,16 @@ def allocate(
     Raises `OutOfSteps` if the budget ends first. The results of selectors are kept in that case.
     """
     budget.require_steps_left()
+    # Finding the candidates cannot continue in a later attempt, so it has a limit of its own.
+    candidate_steps = len(group.devices) * sum(
+        1 + len(request.selectors) // _KNOWN_SELECTORS_PER_STEP
+        for alternatives in requests
+        for request in alternatives
+    )
     budget.steps_left -= _STEPS_PER_GROUP
+    if candidate_steps > _CANDIDATE_STEPS_MAX:
+        return TIMED_OUT
+    budget.steps_left -= candidate_steps
     search = _Search(requests, group, usage, budget)
     try:
         return search.picks if search.run() else search.reason
@@ -97,7 +108,6 @@ class _Search:
         if request.takes_all and any(pool.problem for pool in self._group.pools.values()):
             return []
         candidates = []
-        budget.steps_left -= len(self._group.devices)
         for device in self._group.devices:
             is_available = self._is_available(request, device)
             if not is_available and not request.takes_all:

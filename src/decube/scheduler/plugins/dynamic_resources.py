@@ -58,6 +58,9 @@ if TYPE_CHECKING:
 
 _NOT_ON_NODE: Final = "resourceclaim not available on the node"
 _ATTEMPT_STEPS: Final = 50_000
+_REQUESTS_PER_POD_MAX: Final = 256
+"""As many as one claim can have, with all alternatives. The API does not limit a pod's claims."""
+_TOO_MANY_REQUESTS: Final = f"a pod can have at most {_REQUESTS_PER_POD_MAX} claims and requests"
 _RESULTS_PER_GROUP_MAX: Final = 16
 _SUBREQUESTS_MAX: Final = 8
 _BINDING_TIMEOUT: Final = timedelta(minutes=10)
@@ -104,6 +107,8 @@ class DynamicResourcesPlugin:
         keys = self._claim_keys(pod)
         if not keys and not self._class_names_of_resources(pod):
             return None
+        if len(keys) > _REQUESTS_PER_POD_MAX:
+            return DeviceFit(_TOO_MANY_REQUESTS)
         for key in (*keys, _extended_claim_key(pod)):
             if rejection := self._devices.rejections.pop(key, ""):
                 return DeviceFit(rejection, is_incomplete=True)
@@ -268,6 +273,8 @@ class DynamicResourcesPlugin:
             return
         if devices.has_unreadable_claims():
             raise Unallocatable("an unreadable ResourceClaim may hold any device: decube doctor")
+        if sum(1 for spec in specs for _ in device_requests_of(spec)) > _REQUESTS_PER_POD_MAX:
+            raise Unallocatable(_TOO_MANY_REQUESTS)
         requests = parse_requests(specs, devices.classes)
         classes = [request.device_class["spec"] for choices in requests for request in choices]
         signature, versions = msgspec.json.encode((specs, classes)), devices.usage.pool_versions

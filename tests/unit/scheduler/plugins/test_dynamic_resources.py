@@ -66,13 +66,14 @@ class Cluster:
         )
         self._events.handle_watch_event(kind, key, row)
 
-    def allocate(self, *requests: Object, **fields: object) -> str:
-        """Schedule a pod with a new claim. Return its node and devices, or why it has none."""
+    def allocate(self, *requests: Object, copies: int = 1, **fields: object) -> str:
+        """Schedule a pod with new claims. Return its node and devices, or why it has none."""
         name = f"pod-{self._count}"
-        claim = new_claim(name, *requests, **fields)
-        strategy_for_kind(RESOURCE_CLAIMS).set_defaults(claim)
-        self._put(RESOURCE_CLAIMS, claim)
-        self._put(PODS, new_pod(name, name))
+        names = [name, *(f"{name}-{index}" for index in range(1, copies))]
+        for claim in (new_claim(item, *requests, **fields) for item in names):
+            strategy_for_kind(RESOURCE_CLAIMS).set_defaults(claim)
+            self._put(RESOURCE_CLAIMS, claim)
+        self._put(PODS, new_pod(name, *names))
         (pod,) = self._queue.pop(1)
         plan = self._algorithm.schedule_one(pod)
         if plan.failures:
@@ -157,6 +158,22 @@ def test_hopeless_searches_end() -> None:
     assert "at most 32 devices" in cluster.allocate(
         new_request(allocationMode="All", count=0), new_request("more", count=9)
     )
+
+
+def test_the_work_before_a_search_is_bounded() -> None:
+    """Each request was compared with each device, however many there were of both."""
+    pool = {"name": "a", "generation": 1, "resourceSliceCount": 4}
+    slices = (
+        new_slice("a", *(f"{name}{index}" for index in range(128)), name=name, pool=pool)
+        for name in "wxyz"
+    )
+    cluster = Cluster(*slices)
+    choices = [{"name": f"n{index}", "deviceClassName": "gpu"} for index in range(8)]
+    requests = [{"name": f"r{index}", "firstAvailable": choices} for index in range(32)]
+    assert "at most 256 claims and requests" in cluster.allocate(*requests, copies=2)
+    assert "at most 256 claims and requests" in cluster.allocate(copies=257)
+    assert "timed out" in cluster.allocate(*requests)
+    assert cluster.allocate(copies=32) == "a: w0"
 
 
 def test_init_containers_borrow_the_extended_resources_of_later_containers() -> None:
