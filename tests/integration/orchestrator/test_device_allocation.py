@@ -18,9 +18,15 @@ from tests.support.orchestrator.devices import (
 from tests.support.orchestrator.sample_objects import kind_named
 from tests.support.store.backends import embedded
 
-from decube.kube.devices.claims import IMPLICIT_RESOURCE_PREFIX, allocated_devices_of, consumers_of
+from decube.kube.devices.claims import (
+    IMPLICIT_RESOURCE_PREFIX,
+    allocated_devices_of,
+    consumers_of,
+    extended_claim_name,
+)
 from decube.kube.errors import StatusError
 from decube.kube.kinds import PODS
+from decube.kube.metadata import new_controller_reference
 from decube.registry.options import DeleteOptions, WriteOptions
 from decube.scheduler.pod_info import GROUP_LABEL, GROUP_SIZE_LABEL
 
@@ -268,6 +274,25 @@ async def test_the_quota_of_an_extended_resource_counts_each_device_once(
     await until_used(3)
     await remove(plane, "extended")
     await until_used(1)
+
+
+async def test_a_claim_is_charged_if_its_owner_has_the_devices_of_a_plugin(
+    plane: ControlPlane,
+) -> None:
+    """With the name of the pod's generated claim, it passed as the devices that the pod has."""
+    await add_node(plane, "plugin", **{RESOURCE: "1"})
+    metadata, hard = {"name": "devices", "namespace": "default"}, {f"requests.{RESOURCE}": "1"}
+    await plane.create({"kind": "ResourceQuota", "metadata": metadata, "spec": {"hard": hard}})
+    await plane.until(
+        lambda: any(quota["status"] for quota in plane.all("ResourceQuota")), "the usage"
+    )
+    await plane.create(with_limit(new_pod("owner", nodeName="plugin"), 1))
+    await plane.until(lambda: nodes(plane), "the pod is seen")
+    (pod,) = plane.all("Pod")
+    claim = new_claim(extended_claim_name("owner", pod["metadata"]["uid"]))
+    claim["metadata"]["ownerReferences"] = [new_controller_reference(pod)]
+    with pytest.raises(StatusError, match="exceeded quota"):
+        await plane.create(claim)
 
 
 async def test_a_no_execute_taint_evicts_the_pods_that_do_not_tolerate_it(

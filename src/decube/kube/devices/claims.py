@@ -44,10 +44,12 @@ def extended_claim_name(pod_name: str, pod_uid: str) -> str:
 
 
 def extended_claim_name_of_pod(pod: Pod) -> str:
-    """Return the claim that serves a pod's extended resources, or would be generated for them."""
+    """Return the claim that serves a pod's extended resources, or may yet be generated; or ""."""
     status, metadata = pod.get("status", {}), pod["metadata"]
-    name = status.get("extendedResourceClaimStatus", {}).get("resourceClaimName")
-    return name or extended_claim_name(metadata["name"], metadata["uid"])
+    name: str = status.get("extendedResourceClaimStatus", {}).get("resourceClaimName", "")
+    if name or pod["spec"].get("nodeName"):
+        return name
+    return extended_claim_name(metadata["name"], metadata["uid"])
 
 
 def device_requests_of(spec: Object) -> Iterator[tuple[str, Object]]:
