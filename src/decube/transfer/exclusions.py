@@ -220,6 +220,7 @@ def _why_generated(item: Item) -> str:
     slice_manager = item.labels.get("endpointslice.kubernetes.io/managed-by", "")
     if (
         (item.type in ("Pod", "ReplicaSet.apps") and is_controlled)
+        or (item.type == "ResourceClaim.resource.k8s.io" and is_controlled and "Pod" in owner_kinds)
         or (item.type == JOB and "CronJob" in owner_kinds)
         or owner_kinds == {"Node"}
         or (item.kind.name == "EndpointSlice" and slice_manager.endswith("-controller.k8s.io"))

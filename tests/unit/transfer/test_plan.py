@@ -24,6 +24,7 @@ VERSIONS = {
     **dict.fromkeys(("ClusterRole", "ClusterRoleBinding"), RBAC),
     "StorageClass": "storage.k8s.io/v1",
     "ValidatingWebhookConfiguration": "admissionregistration.k8s.io/v1",
+    "ResourceClaim": "resource.k8s.io/v1",
     "Database": "example.com/v1",
     "HelmChart": "helm.cattle.io/v1",
     "IngressRoute": "traefik.io/v1alpha1",
@@ -96,6 +97,13 @@ def changed(old: Item, patch: dict[str, Any]) -> Item:
 )
 def test_components_are_replaced_but_not_their_namesakes(text: str, *, is_replaced: bool) -> None:
     assert bool(copies_of(item(text)).excluded) is is_replaced
+
+
+def test_a_copied_pod_gets_new_claims_for_devices() -> None:
+    """It had the copy of its generated claim too, which counted against its quota."""
+    pod = item("Pod a/train", spec=POD)
+    claims = item("ResourceClaim a/train-gpu-x", pod), item("ResourceClaim a/shared")
+    assert names(copies_of(pod, *claims)) == ["shared", "train"]
 
 
 def test_generated_objects_stay_behind_with_their_dependents() -> None:
