@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.kit.clock import Clock, SystemClock
 from decube.model.selector import Selector
 from decube.scheduler.cache.cache import AssignedPod, SchedulerCache
+from decube.scheduler.devices.budget import WorkBudget
 from decube.scheduler.framework import NO_NODES, FilterDiagnosis, Framework
 from decube.scheduler.plugins.dynamic_resources import DeviceFit, DynamicResourcesPlugin
 from decube.scheduler.pod_info import GROUP_LABEL, PodSelector
@@ -29,6 +30,8 @@ _POLICY_NEVER: Final = "preemption: not eligible due to preemptionPolicy=Never."
 _VICTIMS_TERMINATING: Final = (
     "preemption: not eligible due to a terminating pod on the nominated node."
 )
+_GANG_DEVICE_STEPS: Final = 500_000
+"""For the devices of all pods of a gang, which are placed without a pause for the API."""
 
 
 class PodBinding(NamedTuple):
@@ -136,9 +139,9 @@ class SchedulingAlgorithm:
         placed: list[PodAwaitingVolumeBinding] = []
         failures: list[SchedulingFailure] = []
         counters, is_delayed = (cache.additions, cache.removals), False
-        claim_writes = dict(cache.devices.writes)
+        claim_writes, budget = dict(cache.devices.writes), WorkBudget(_GANG_DEVICE_STEPS)
         for pod in pods:
-            devices = self._devices.fit(pod)
+            devices = self._devices.fit(pod, budget)
             node, diagnosis = self._framework.find_best_node(pod.info, devices)
             if node:
                 delayed = self._assume_pod(pod, node, devices)

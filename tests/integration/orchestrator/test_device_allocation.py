@@ -211,6 +211,21 @@ async def test_a_gang_takes_all_its_devices_or_none(plane: ControlPlane) -> None
     await plane.until(lambda: sorted(nodes(plane).values()) == ["a", "b"], "both pods are bound")
 
 
+async def test_the_pods_of_a_gang_share_a_budget_of_work(
+    plane: ControlPlane, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("decube.scheduler.algorithm._GANG_DEVICE_STEPS", 10)
+    await add_node(plane, "a", "one", "two")
+    for name in "xy":
+        pod = new_pod(name, "template/one")
+        pod["metadata"]["labels"] = {GROUP_LABEL: "gang", GROUP_SIZE_LABEL: "2"}
+        await plane.create(pod)
+    await waits(plane, "timed out trying to allocate devices")
+    assert not allocated(plane)
+    monkeypatch.setattr("decube.scheduler.algorithm._GANG_DEVICE_STEPS", 1_000)
+    await plane.until(lambda: len(nodes(plane)) == 2, "both pods are bound")
+
+
 async def test_an_extended_resource_comes_from_a_plugin_or_a_class(plane: ControlPlane) -> None:
     await add_node(plane, "plugin", **{RESOURCE: "2"})
     await add_node(plane, "driver", "one", "two")

@@ -100,7 +100,7 @@ class DynamicResourcesPlugin:
         self._cache, self._devices, self._nodes = cache, cache.devices, cache.nodes
         self._clock = clock
 
-    def fit(self, pod: QueuedPod) -> DeviceFit | None:
+    def fit(self, pod: QueuedPod, gang_budget: WorkBudget | None = None) -> DeviceFit | None:
         """Evaluate a pod on all nodes. Return None if it needs no claim."""
         if not pod.info.spec.resource_claims and not pod.info.extended_resources:
             return None
@@ -112,11 +112,15 @@ class DynamicResourcesPlugin:
         for key in (*keys, _extended_claim_key(pod)):
             if rejection := self._devices.rejections.pop(key, ""):
                 return DeviceFit(rejection, is_incomplete=True)
+        total = gang_budget or WorkBudget(_ATTEMPT_STEPS)
+        budget = WorkBudget(steps := min(_ATTEMPT_STEPS, total.steps_left))
         try:
             claims = [self._usable_claim(pod, key) for key in keys]
-            return self._fit_variants(list(self._variants(pod, claims)))
+            return self._fit_variants(list(self._variants(pod, claims)), budget)
         except Unallocatable as error:
             return DeviceFit(str(error))
+        finally:
+            total.steps_left -= steps - budget.steps_left
 
     def reserve(self, pod: QueuedPod, fit: DeviceFit, node: str) -> bool:
         """Allocate and reserve a pod's claims for a node. Return whether it can be bound now."""
@@ -241,8 +245,8 @@ class DynamicResourcesPlugin:
             elif existing["spec"] == claim["spec"]:
                 yield _Variant(claims, nodes, status)
 
-    def _fit_variants(self, variants: list[_Variant]) -> DeviceFit:
-        fit, budget = DeviceFit(), WorkBudget(_ATTEMPT_STEPS)
+    def _fit_variants(self, variants: list[_Variant], budget: WorkBudget) -> DeviceFit:
+        fit = DeviceFit()
         rejected = {_NOT_ON_NODE: self._nodes.exists.copy()}
         for variant in variants:
             nodes = variant.nodes
