@@ -23,7 +23,7 @@ GO_FILES   := $(wildcard tools/peers/*/*.go)
 PEER_FILES := $(filter-out tools/peers/kubestorage/% tools/peers/kubetypes/% tools/peers/copier/% \
   tools/peers/tikv/% tools/peers/controller_runtime/% tools/peers/metrics_server/% \
   tools/peers/kubesim/% tools/peers/kubernetes_specs/%,$(GO_FILES))
-TEST_PROGRAMS := tools/peers/bin/pebble promtool sshd kubernetes newer-python peers store-under-test
+TEST_PROGRAMS := postgresql tools/peers/bin/pebble promtool sshd kubernetes newer-python peers store-under-test
 QUICK_TESTS := tests/unit tests/property
 TOUR       := tests/integration/tour/test_readme.py::test_the_tour_prints_the_shown_output
 # All others but those of `make check`.
@@ -42,7 +42,7 @@ export UV_PYTHON_DOWNLOADS := never
 export UV_COMPILE_BYTECODE := 1
 
 .PHONY: help dev up build wheel dist release check test test-integration test-bare test-compat test-slow bench fmt proto \
-  peers venv clean web-tools runtime-validation store-under-test kine redis programs etcd-3.4 promtool \
+  peers venv clean web-tools runtime-validation store-under-test kine redis postgresql pgbouncer programs etcd-3.4 promtool \
   conformance conformance-programs test-programs client-wheel \
   kubernetes newer-python debian-root debian-kernel firewalls containerd-versions nfs-tools sshd
 
@@ -119,13 +119,13 @@ test: build venv $(VENV)/.collected-QUICK_TESTS ## run the unit tests and the RE
 	$(call run_tests,--lib,-n $$((2 * $$(nproc))) $(if $(PART),,$(TOUR)) $(QUICK_TESTS))
 
 # These tests often wait for their servers, so three processes per core are faster than one. Those of
-# TiKV's client need the stand-in, so plain `cargo test` lists them as ignored. The one other ignored
+# TiKV and PostgreSQL need a server, so plain `cargo test` lists them as ignored. The one other ignored
 # test is for `make test-slow`.
 test-integration: build venv web-tools $(TEST_PROGRAMS) $(VENV)/.collected-INTEGRATION_TESTS ## run the tests with real servers, clients and nodes, or one part: PART=jobs
 	@test -x tools/peers/bin/tikv || { \
 	  echo "test-integration: go is not installed, so TiKV's client is not tested"; $(UNLESS_GATE); }
 	$(call run_tests,--test '*' -- --skip members_that_are_killed_often \
-	  $$(test -x tools/peers/bin/tikv && echo --include-ignored),-n $$((3 * $$(nproc))) $(INTEGRATION_TESTS))
+	  $$(test -x tools/peers/bin/tikv -a -x tools/peers/postgresql/bin/postgres && echo --include-ignored),-n $$((3 * $$(nproc))) $(INTEGRATION_TESTS))
 	$(if $(PART),,cargo test $(TESTED_CRATES) --doc)
 
 test-bare: ## run `make test` as an ordinary user in a root file system with only the README's prerequisites
@@ -142,7 +142,7 @@ $(VENV)/.collected-%: $(VENV)/.synced | build
 	PYTHONDONTWRITEBYTECODE= $(BIN)/pytest --collect-only -qq $($*) >$@.log || { cat $@.log; exit 1; }
 	@mv $@.log $@
 
-test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/metrics-server tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/h2spec tools/peers/bin/e2e.test tools/peers/bin/envtest-start tools/peers/bin/csi-provisioner tools/peers/bin/kubesim kubernetes kubernetes-clients programs store-under-test debian-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
+test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/metrics-server tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/h2spec tools/peers/bin/e2e.test tools/peers/bin/envtest-start tools/peers/bin/csi-provisioner tools/peers/bin/kubesim kubernetes kubernetes-clients postgresql pgbouncer programs store-under-test debian-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
 	TEST_EFFORT=20 cargo test --workspace --release --locked -- --include-ignored
 	TEST_EFFORT=20 TEST_COLD_START=1 $(BIN)/pytest -m "slow or effort" --timeout 7200
 
@@ -150,7 +150,7 @@ test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/metrics-s
 store-under-test:
 	cargo build $(TESTED_CRATES) --example store_under_test
 
-bench: build venv peers kine redis kubernetes tools/peers/bin/envtest-start tools/peers/bin/kubesim ## compare with etcd and Kubernetes; writes docs/reference/benchmarks.md
+bench: build venv peers postgresql kine redis kubernetes tools/peers/bin/envtest-start tools/peers/bin/kubesim ## compare with etcd and Kubernetes; writes docs/reference/benchmarks.md
 	$(UV) sync --frozen --no-install-project --inexact --group bench --python $(BIN)/python
 	$(BIN)/python -m tools.bench
 
@@ -199,6 +199,9 @@ endef
 
 redis:
 	$(call unpack_all,redis-server redis-tools liblzf1 libjemalloc2,tools/peers/redis)
+
+pgbouncer:
+	$(call unpack_all,pgbouncer libc-ares2 libevent-2.1-7,tools/peers/bin/pgbouncer)
 
 # nss_wrapper supplies the user that the installation would create.
 sshd:
@@ -276,6 +279,13 @@ newer-python:
 	    python=3.13 >/dev/null 2>&1 || \
 	  echo "newer-python: micromamba cannot install it, so the server is not tested on it"
 
+# For the backend `postgres`. Debian's package would start a service.
+postgresql:
+	@test -x tools/peers/postgresql/bin/postgres || \
+	  micromamba create --yes --quiet --prefix tools/peers/postgresql --channel conda-forge \
+	    postgresql=18.6 >/dev/null 2>&1 || \
+	  echo "postgresql: micromamba cannot install it, so its tests will be skipped"
+
 # Programs that use etcd, for the slow tests. The first are conda-forge's builds.
 programs: | $(UV) $(OWN_PYTHON)
 	@test -x tools/peers/programs/bin/traefik || \
@@ -332,7 +342,7 @@ kine: ## build a peer of `make bench`, which takes minutes
 	  echo "kine: it could not be built, see above, so its rows are left out"; fi
 
 clean: ## remove all build results
-	rm -rf target dist build $(VENV) .tools tools/peers/bin tools/peers/python tools/peers/newer-python tools/peers/programs tools/peers/patroni tools/peers/jetcd/lib
+	rm -rf target dist build $(VENV) .tools tools/peers/bin tools/peers/python tools/peers/newer-python tools/peers/postgresql tools/peers/programs tools/peers/patroni tools/peers/jetcd/lib
 
 # The oldest supported version. Without a network, the machine's Python serves.
 .tools/python/bin/python:

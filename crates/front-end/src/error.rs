@@ -29,7 +29,7 @@ impl From<decube_key_value::Error> for Error {
             Engine::TooLarge => decube_engine::Error::RequestTooLarge.into(),
             Engine::Unsupported { reason } => Self::Unsupported { reason },
             Engine::Unknown { .. } => Self::Unknown { reason: error.to_string().into() },
-            Engine::Conflict | Engine::Unavailable { .. } => {
+            Engine::Conflict | Engine::Unavailable { .. } | Engine::RolledBack { .. } => {
                 Self::Unavailable { reason: error.to_string().into() }
             }
         }

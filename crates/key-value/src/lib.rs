@@ -3,11 +3,13 @@
 //! [`KeyValue`] is the whole interface. `tests/contract.rs` checks its guarantees on every engine,
 //! so a further engine is one module here and one entry in that file's list.
 //!
-//! [`Tikv`] is a TiKV cluster. [`Memory`] keeps everything in this process, for tests.
+//! [`Postgres`] is a PostgreSQL database, and [`Tikv`] a TiKV cluster. [`Memory`] keeps everything
+//! in this process, for tests.
 
 #![forbid(unsafe_code)]
 
 mod memory;
+mod postgres;
 mod tikv;
 
 use std::future::{Future, ready};
@@ -18,6 +20,7 @@ use bytes::Bytes;
 
 pub use decube_tls as tls;
 pub use memory::Memory;
+pub use postgres::{OpenError, Postgres, PostgresOptions};
 pub use tikv::{Tikv, TikvOptions};
 
 /// A timestamp of the storage engine. Later ones are larger.
@@ -29,10 +32,10 @@ pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send +
 
 /// An engine. Clients in any number of processes may use it at the same time.
 ///
-/// 1. *Order*: a new timestamp is larger than every earlier one, and than those of all batches
-///    whose commit was acknowledged before.
+/// 1. *Order*: a new timestamp is not smaller than any earlier one, or than that of a batch whose
+///    commit was acknowledged before. A batch's timestamp is larger than all earlier ones.
 /// 2. *Snapshots*: reads at a timestamp see all batches that were committed up to it, whole, and
-///    nothing else. Reading again returns the same, for at least ten minutes, or else fails.
+///    nothing else. Reading again returns the same, for at least a minute, or else fails.
 /// 3. *Conditions*: a batch is written only if none of its keys was written after the timestamp
 ///    that the batch was prepared at. Otherwise it fails with [`Error::Conflict`].
 /// 4. *Atomicity*: a batch is written as a whole or not at all, also if its writer dies.
@@ -57,6 +60,12 @@ pub trait KeyValue: Send + Sync + 'static {
     /// All keys of the caller begin with `prefix`. One client calls this regularly.
     fn collect_garbage(&self, _prefix: Bytes) -> Pending<'_, ()> {
         Box::pin(ready(Ok(())))
+    }
+
+    /// Identifies the last loss of batches that an operator has accepted; 0: none. It is constant:
+    /// after another one, this client only fails.
+    fn epoch(&self) -> u64 {
+        0
     }
 }
 
@@ -97,6 +106,9 @@ pub enum Error {
     /// The engine is configured in a way that this client cannot use. Nothing was written.
     #[error("{reason}")]
     Unsupported { reason: &'static str },
+    /// The engine has lost acknowledged batches. Nothing was written.
+    #[error("{reason}")]
+    RolledBack { reason: &'static str },
     /// The batch may be written. Its first key, read at a new timestamp, shows whether it is.
     #[error("it is unknown whether the batch was written: {reason}")]
     Unknown { reason: Arc<str> },

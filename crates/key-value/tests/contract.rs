@@ -11,17 +11,20 @@ use decube_key_value::{Error, KeyValue, Memory, Scan, Timestamp, Write};
 use tokio::task::JoinSet;
 
 use self::support::StandIn;
+use self::support::postgres::Database;
 
 type Engine = Arc<dyn KeyValue>;
 
 /// Declares the tests for each engine. The second value of an entry lives as long as its engine.
 macro_rules! on_every_engine {
     ($($test:ident,)*) => {
-        on_every_engine! { @memory || (Memory::default(), ()), $($test,)* }
-        on_every_engine! { @tikv || {
+        on_every_engine! { @memory async || (Memory::default(), ()), $($test,)* }
+        on_every_engine! { @tikv async || {
             let cluster = StandIn::start();
             (cluster.client(Duration::from_secs(10)), cluster)
         }, $(#[ignore = "needs the stand-in for TiKV"] $test,)* }
+        on_every_engine! { @postgres async || (Database::create().await.client().await, ()),
+            $(#[ignore = "needs PostgreSQL"] $test,)* }
     };
     (@$name:ident $open:expr, $($(#[$attribute:meta])* $test:ident,)*) => {
         mod $name {
@@ -31,7 +34,7 @@ macro_rules! on_every_engine {
             $(#[$attribute])*
             async fn $test() {
                 let open = $open;
-                let (engine, _system) = open();
+                let (engine, _system) = open().await;
                 super::$test(Arc::new(engine)).await;
             })*
         }
@@ -84,9 +87,9 @@ async fn timestamps_grow(engine: Engine) {
         }
         let mut timestamps = callers.join_all().await;
         timestamps.sort();
-        assert!(last < timestamps[0]);
-        assert!(timestamps.windows(2).all(|pair| pair[0] < pair[1]));
-        last = timestamps[9];
+        assert!(last <= timestamps[0]);
+        last = write(&engine, vec![put("a", "1")]).await;
+        assert!(timestamps[9] < last);
     }
 }
 

@@ -31,6 +31,15 @@ async fn read(engine: &Tikv, key: &str) -> Option<Bytes> {
 
 #[tokio::test]
 #[ignore = "needs the stand-in for TiKV"]
+async fn concurrent_callers_get_different_timestamps() {
+    let cluster = StandIn::start();
+    let client = cluster.client(Duration::from_secs(10));
+    let (one, two) = tokio::join!(client.timestamp(), client.timestamp());
+    assert_ne!(one.unwrap(), two.unwrap(), "a timestamp identifies a transaction");
+}
+
+#[tokio::test]
+#[ignore = "needs the stand-in for TiKV"]
 async fn keys_are_found_after_regions_split_and_change_their_leaders() {
     let cluster = StandIn::start();
     let engine = cluster.client(TIMEOUT);

@@ -7,7 +7,6 @@ use std::io;
 use std::sync::Arc;
 
 use rustls::client::Resumption;
-use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -19,7 +18,7 @@ use crate::files::{parse_certificates, reason};
 use crate::keys::{SUPPORTED_KEYS, describe_key};
 use crate::reload::provider;
 use crate::socket::Socket;
-use crate::verifier::Verifier;
+use crate::verifier::{ServerCheck, Verifier};
 
 /// Starts TLS on outgoing connections, for HTTP/2.
 #[derive(Clone)]
@@ -43,18 +42,7 @@ pub enum UnusablePem {
 impl Connector {
     /// Trusts the certificates in `cas`, and presents `pair` to a server that requests one.
     pub fn new(cas: &[u8], pair: Option<PemKeyPair<'_>>) -> Result<Self, UnusablePem> {
-        let builder = ClientConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()
-            .map_err(|error| UnusablePem::Cas(error.to_string()))?
-            .dangerous()
-            .with_custom_certificate_verifier(verifier(cas).map_err(UnusablePem::Cas)?);
-        let mut config = match pair.map(certified_key).transpose()? {
-            Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
-            None => builder.with_no_client_auth(),
-        };
-        config.alpn_protocols = vec![b"h2".to_vec()];
-        // Connections are rare, and each one should check both certificates.
-        config.resumption = Resumption::disabled();
+        let config = config(verifier(cas).map_err(UnusablePem::Cas)?, pair, b"h2")?;
         Ok(Self(TlsConnector::from(Arc::new(config))))
     }
 
@@ -66,7 +54,42 @@ impl Connector {
     }
 }
 
-fn verifier(pem: &[u8]) -> Result<Arc<dyn ServerCertVerifier>, String> {
+/// The configuration for a PostgreSQL driver, which starts TLS itself. `cas` may be empty if nothing
+/// is verified.
+pub fn postgres_config(
+    check: ServerCheck,
+    cas: &[u8],
+    pair: Option<PemKeyPair<'_>>,
+) -> Result<ClientConfig, UnusablePem> {
+    let mut verifier = match check {
+        ServerCheck::Nothing => Verifier::new(Vec::new()),
+        ServerCheck::Issuer | ServerCheck::Name => verifier(cas).map_err(UnusablePem::Cas)?,
+    };
+    verifier.server_check = check;
+    config(verifier, pair, b"postgresql")
+}
+
+fn config(
+    verifier: Verifier,
+    pair: Option<PemKeyPair<'_>>,
+    protocol: &[u8],
+) -> Result<ClientConfig, UnusablePem> {
+    let builder = ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .map_err(|error| UnusablePem::Cas(error.to_string()))?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier));
+    let mut config = match pair.map(certified_key).transpose()? {
+        Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
+        None => builder.with_no_client_auth(),
+    };
+    config.alpn_protocols = vec![protocol.to_vec()];
+    // Connections are rare, and each one should check both certificates.
+    config.resumption = Resumption::disabled();
+    Ok(config)
+}
+
+fn verifier(pem: &[u8]) -> Result<Verifier, String> {
     let certificates = parse_certificates(pem)?;
     let mut roots = RootCertStore::empty();
     // A system's bundle can contain some that cannot be parsed.
@@ -76,7 +99,7 @@ fn verifier(pem: &[u8]) -> Result<Arc<dyn ServerCertVerifier>, String> {
     }
     let mut verifier = Verifier::new(certificates);
     verifier.accepts_common_name = true;
-    Ok(Arc::new(verifier))
+    Ok(verifier)
 }
 
 fn certified_key(pair: PemKeyPair<'_>) -> Result<CertifiedKey, UnusablePem> {

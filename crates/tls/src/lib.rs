@@ -29,9 +29,10 @@ mod verifier;
 
 pub use client::ClientTls;
 pub use client_name::ClientName;
-pub use connector::{Connector, PemKeyPair, UnusablePem};
+pub use connector::{Connector, PemKeyPair, UnusablePem, postgres_config};
 pub use listener::{ListenerTls, TlsMaterial, UnsupportedKey};
 pub use options::{ClientAuth, TlsError, TlsFiles, UnknownClientAuth};
 pub use reload::TlsStatus;
 pub use server::{ServerLimits, ServerTls};
 pub use socket::Socket;
+pub use verifier::ServerCheck;

@@ -28,6 +28,17 @@ const CLIENT: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.2
 /// Java rejects a handshake message above 32 KiB. Without hints, a client may send any certificate.
 const HINTS_BYTES_MAX: usize = 16 * 1024;
 
+/// What a client verifies of a server's certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServerCheck {
+    /// Nothing: the connection is encrypted, but the server may be anyone.
+    Nothing,
+    /// That a trusted CA has issued it.
+    Issuer,
+    /// Also that it is valid for the server's name.
+    Name,
+}
+
 #[derive(Debug)]
 pub(crate) struct Verifier {
     listed: Vec<CertificateDer<'static>>,
@@ -39,6 +50,7 @@ pub(crate) struct Verifier {
     pub(crate) is_mandatory: bool,
     /// Whether a server's name may be its common name.
     pub(crate) accepts_common_name: bool,
+    pub(crate) server_check: ServerCheck,
 }
 
 impl Verifier {
@@ -52,7 +64,15 @@ impl Verifier {
         }
         let cas = CaBundle::among(&listed);
         let algorithms = provider().signature_verification_algorithms;
-        Self { listed, cas, hints, algorithms, is_mandatory: true, accepts_common_name: false }
+        Self {
+            listed,
+            cas,
+            hints,
+            algorithms,
+            is_mandatory: true,
+            accepts_common_name: false,
+            server_check: ServerCheck::Name,
+        }
     }
 
     /// Calls `verify_name` with the CAs and the intermediate certificates of a valid path.
@@ -135,10 +155,15 @@ impl ServerCertVerifier for Verifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        if self.server_check == ServerCheck::Nothing {
+            return Ok(ServerCertVerified::assertion());
+        }
         let leaf = Normalized::new(end_entity)?.certificate;
         let purpose = (SERVER, KeyUsage::server_auth());
         self.verify((end_entity, intermediates), purpose, now, |roots, chain| {
-            if self.accepts_common_name && has_common_name(&leaf, server_name, roots, chain) {
+            if self.server_check == ServerCheck::Issuer
+                || self.accepts_common_name && has_common_name(&leaf, server_name, roots, chain)
+            {
                 return Ok(());
             }
             verify_server_name(&ParsedCertificate::try_from(&leaf)?, server_name)

@@ -4,6 +4,8 @@
 //! runs them.
 #![allow(dead_code, reason = "each test program uses a part")]
 
+pub(crate) mod postgres;
+
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
