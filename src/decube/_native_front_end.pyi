@@ -1,4 +1,4 @@
-"""The port of a store in a storage cluster, which only `decube.store.tikv` uses."""
+"""The port of a store in a storage cluster, which only `decube.store.front_end` uses."""
 
 # ruff: noqa: PYI021 - this stub is the module's documentation; stubtest compares both
 
@@ -8,8 +8,10 @@ from typing import Protocol, final
 from decube._native_listener import EtcdListenerOptions
 
 class _FrontEndOptions(Protocol):
-    """`decube.store.tikv.TikvOptions`."""
+    """`decube.store.front_end.FrontEndOptions`."""
 
+    @property
+    def postgres_url(self) -> str | None: ...
     @property
     def endpoints(self) -> tuple[str, ...]: ...
     @property
@@ -26,6 +28,8 @@ class _FrontEndOptions(Protocol):
     def txn_operations_max(self) -> int: ...
     @property
     def secret(self) -> bytes: ...
+    @property
+    def first_revision(self) -> int: ...
 
 @final
 class FrontEnd:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.node import QuickEtcd
 from tests.support.store.backends import BACKENDS, PROGRESS_INTERVAL_S, Scene, opened, remote
+from tests.support.store.postgres import quick_postgres
 from tests.support.store.tikv import TikvStandIn
 
 from decube.kit.errors import Closed, NotFound
@@ -16,6 +17,8 @@ from decube.kit.errors import Closed, NotFound
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterator
     from pathlib import Path
+
+    from tools.postgres import Postgres
 
     from decube.store.protocol import Store
 
@@ -47,6 +50,13 @@ def tikv() -> Iterator[TikvStandIn]:
         yield cluster
 
 
+@pytest.fixture(scope="session")
+def postgres() -> Iterator[Postgres]:
+    """Start one PostgreSQL, whose store each test creates anew."""
+    with quick_postgres() as server:
+        yield server
+
+
 @pytest.fixture(params=BACKENDS)
 def backend(request: pytest.FixtureRequest) -> str:
     return str(request.param)
@@ -60,6 +70,8 @@ async def scene(
     address = None
     if backend.startswith("remote-etcd-"):
         address = request.getfixturevalue("etcd_addresses")(backend.removeprefix("remote-etcd-"))
+    elif backend == "remote-postgres":
+        address = request.getfixturevalue("postgres").reset_database()
     elif backend == "remote-tikv":
         address = request.getfixturevalue("tikv").address
     async with opened(backend, tmp_path, address) as store:

@@ -41,7 +41,7 @@ PARTS: Final = {
     "conformance/leases conformance/metrics conformance/watches clients crowd hostile programs",
     "cli": "cli client dev doctor manual",
     "daemon": "daemon config kit system support ports soak bench_page",
-    "store": "store store_embedded store_remote store_tikv crash robustness objects",
+    "store": "store store_embedded store_remote store_postgres store_tikv crash robustness objects",
     "rest": "rest grpc serving api model services",
 }
 

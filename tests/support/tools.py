@@ -226,6 +226,8 @@ TOOLS: Final[dict[str, Tool]] = {
     **_made("kubernetes", _BY_CONDA, "kube-controller-manager", "kube-scheduler"),
     **_built("install Go, then: make tools/peers/bin/pebble", "pebble", "pebble-challtestsrv"),
     **_made("programs", "make programs", "coredns", "psql", "traefik", "vault"),
+    **_made("postgresql", "install micromamba, then: make postgresql", "postgres"),
+    "pgbouncer": Tool(_program(_PEERS / "bin/pgbouncer/usr/sbin/pgbouncer"), "make pgbouncer"),
     **_made("patroni", "make programs", "patroni", "patronictl"),
     "java": _debian("default-jdk", "java"),
     "jetcd": Tool(_file(_PEERS / "jetcd" / "lib"), "install Maven, then: make programs"),

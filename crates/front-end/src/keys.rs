@@ -5,6 +5,7 @@
 //! | `h` | the head: term, revision, last compaction |
 //! | `s` | the seat: the server that writes |
 //! | `p` | the secret of the servers |
+//! | `r` | the engine's epoch, after a rollback |
 //! | `k` key | the latest version of a live key |
 //! | `v` key, revision | each version and tombstone, the newest first |
 //! | `e` revision | a change: its key, and the version that it replaced |
@@ -45,6 +46,10 @@ impl Keys {
 
     pub(crate) fn secret(&self) -> Bytes {
         self.begin(b'p', 0).freeze()
+    }
+
+    pub(crate) fn epoch(&self) -> Bytes {
+        self.begin(b'r', 0).freeze()
     }
 
     pub(crate) fn latest(&self, key: &[u8]) -> Bytes {

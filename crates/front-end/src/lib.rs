@@ -75,6 +75,8 @@ pub struct Options {
     pub txn_operations_max: usize,
     /// Authenticates servers to each other. All use the first server's, which is stored.
     pub secret: Bytes,
+    /// The revision of an unused store. If it is above 1, the earlier ones count as compacted.
+    pub first_revision: Revision,
 }
 
 impl Default for Options {
@@ -85,6 +87,7 @@ impl Default for Options {
             seat_time: Duration::from_secs(4),
             txn_operations_max: 128,
             secret: Bytes::new(),
+            first_revision: Revision(1),
         }
     }
 }
@@ -133,7 +136,8 @@ impl FrontEnd {
         let keys = Keys::new(options.prefix.clone());
         let storage = Storage { engine, keys, counts: Arc::default() };
         let random = || RandomState::new().hash_one(0).max(1);
-        seat::found(&storage, random(), &options.secret).await?;
+        seat::found(&storage, random(), &options).await?;
+        seat::follow_epoch(&storage, random()).await?;
         let (snapshot, mut secret) = storage.snapshot_with(vec![storage.keys.secret()]).await?;
         let (changed, holder) = watch::channel(Holder::Unknown);
         Ok(Self {

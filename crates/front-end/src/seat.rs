@@ -12,6 +12,7 @@ use decube_engine::{LeaseId, Revision};
 use decube_key_value::{Error as EngineError, Write};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::Options;
 use crate::error::Error;
 use crate::snapshot::{Pages, Snapshot, Storage};
 use crate::values::{self, Head, Seat, to_ttl};
@@ -23,6 +24,9 @@ const LOOKS: u32 = 8;
 const BEATS: u32 = 4;
 
 const PAGE_OF_LEASES: u32 = 1_000;
+
+/// What a rollback adds to the revision: more than it has lost, as is usual for a restored etcd.
+const ROLLBACK_REVISIONS: i64 = 1_000_000_000;
 
 /// An observed leader record, and since when it is unchanged.
 #[derive(Debug)]
@@ -43,14 +47,28 @@ pub(crate) struct Candidate {
     pub(crate) is_new: bool,
 }
 
-/// Creates the store if the cluster has none with this prefix.
-pub(crate) async fn found(storage: &Storage, cluster_id: u64, secret: &[u8]) -> Result<(), Error> {
+/// Creates the store if the cluster has none with this prefix. A store that was never written to
+/// still gets the first revision.
+pub(crate) async fn found(
+    storage: &Storage,
+    cluster_id: u64,
+    options: &Options,
+) -> Result<(), Error> {
     let at = storage.engine.timestamp().await?;
     let head = storage.engine.get(vec![storage.keys.head()], at).await?.pop().flatten();
+    let revision = options.first_revision;
+    let compact_revision = if revision.0 > 1 { revision } else { Revision(-1) };
     if let Some(head) = head {
-        return Head::decode(&head).map(drop);
+        let old = Head::decode(&head)?;
+        if old.revision.0 == 1 && revision.0 > 1 {
+            // The new term ends a writer that knows the old revision.
+            let (term, batch) = (old.term + 1, old.batch + 1);
+            let head = Head { term, batch, revision, compact_revision, ..old };
+            let write = Write { key: storage.keys.head(), value: Some(head.encode()) };
+            storage.engine.commit(at, vec![write]).await?;
+        }
+        return Ok(());
     }
-    let (revision, compact_revision) = (Revision(1), Revision(-1));
     let head = Head {
         term: 0,
         batch: 0,
@@ -62,12 +80,41 @@ pub(crate) async fn found(storage: &Storage, cluster_id: u64, secret: &[u8]) -> 
     };
     let writes = vec![
         Write { key: storage.keys.head(), value: Some(head.encode()) },
-        Write { key: storage.keys.secret(), value: Some(values::of_text(secret)) },
+        Write { key: storage.keys.secret(), value: Some(values::of_text(&options.secret)) },
     ];
     match storage.engine.commit(at, writes).await {
         // Another server has just created it.
         Ok(_) | Err(EngineError::Conflict) => Ok(()),
         Err(error) => Err(error.into()),
+    }
+}
+
+/// After an accepted rollback of the engine, does what `etcdutl snapshot restore` does: the store
+/// gets a new cluster id and a higher, compacted revision. So clients read everything again.
+pub(crate) async fn follow_epoch(storage: &Storage, cluster_id: u64) -> Result<(), Error> {
+    let Storage { engine, keys, .. } = storage;
+    if engine.epoch() == 0 {
+        return Ok(());
+    }
+    let epoch = Some(values::of_text(engine.epoch().to_string().as_bytes()));
+    loop {
+        let (snapshot, mut stored) = storage.snapshot_with(vec![keys.epoch()]).await?;
+        if stored.pop().flatten() == epoch {
+            return Ok(());
+        }
+        let old = snapshot.head;
+        let revision = Revision(old.revision.0 + ROLLBACK_REVISIONS);
+        let head =
+            Head { batch: old.batch + 1, revision, compact_revision: revision, cluster_id, ..old };
+        let writes = vec![
+            Write { key: keys.head(), value: Some(head.encode()) },
+            Write { key: keys.epoch(), value: epoch.clone() },
+        ];
+        match engine.commit(snapshot.at, writes).await {
+            // After a conflict, another server has probably done it.
+            Ok(_) | Err(EngineError::Conflict) => {}
+            Err(error) => return Err(error.into()),
+        }
     }
 }
 

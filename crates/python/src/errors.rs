@@ -5,6 +5,7 @@ use std::io;
 use decube_engine::{
     DumpError, Error, InstallError, OfflineError, OpenError, Point, WatchRejection,
 };
+use decube_etcd_api::front_end::key_value::OpenError as PostgresError;
 use decube_etcd_api::{FrontEndError, ServeError};
 use decube_gossip::{GossipError, METADATA_BYTES_MAX};
 use decube_replication::{CopyError, StartError};
@@ -282,7 +283,12 @@ pub(crate) fn no_front_end(error: &FrontEndError) -> PyErr {
         FrontEndError::Cluster(decube_etcd_api::front_end::Error::Unsupported { .. }) => {
             bad_argument("store.endpoints", error.to_string())
         }
-        FrontEndError::Cluster(_) => raise("unreachable", error.to_string(), Vec::new()),
+        FrontEndError::Postgres(PostgresError::Invalid(_)) => {
+            bad_argument("store.url", error.to_string())
+        }
+        FrontEndError::Cluster(_) | FrontEndError::Postgres(_) => {
+            raise("unreachable", error.to_string(), Vec::new())
+        }
         FrontEndError::Serve(error) => not_served(error),
     }
 }

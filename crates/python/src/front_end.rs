@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use decube_engine::Revision;
 use decube_etcd_api::front_end::Options;
 use decube_etcd_api::tls::{ClientAuth, TlsFiles};
 use decube_etcd_api::{ClusterOptions, FrontEndServer};
@@ -12,9 +13,10 @@ use crate::errors;
 use crate::options::{ListenerOptions, seconds};
 use crate::owned::Owned;
 
-/// The attributes of `decube.store.tikv.TikvOptions`.
+/// The attributes of `decube.store.front_end.FrontEndOptions`.
 #[derive(FromPyObject)]
 pub(crate) struct FrontEndOptions {
+    postgres_url: Option<String>,
     endpoints: Vec<String>,
     ca_file: Option<PathBuf>,
     cert_file: Option<PathBuf>,
@@ -23,6 +25,7 @@ pub(crate) struct FrontEndOptions {
     takeover_s: f64,
     txn_operations_max: usize,
     secret: Vec<u8>,
+    first_revision: i64,
 }
 
 impl FrontEndOptions {
@@ -34,11 +37,17 @@ impl FrontEndOptions {
             client_auth: ClientAuth::None,
         });
         let timeout = seconds("timeout_s", self.timeout_s)?;
-        let cluster = ClusterOptions { endpoints: self.endpoints, tls, timeout };
+        let cluster = ClusterOptions {
+            postgres_url: self.postgres_url,
+            endpoints: self.endpoints,
+            tls,
+            timeout,
+        };
         let options = Options {
             seat_time: seconds("takeover_s", self.takeover_s)?,
             txn_operations_max: self.txn_operations_max,
             secret: self.secret.into(),
+            first_revision: Revision(self.first_revision),
             ..Options::default()
         };
         Ok((cluster, options))

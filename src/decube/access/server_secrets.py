@@ -5,7 +5,8 @@ port denies that to every client. But the data can come from a source where clie
 version, another etcd, or an older primary. So the secrets are replaced before the port opens, after
 a promotion, and together with restored data.
 
-On TiKV the servers have another secret, and only the existence of these keys protects the port.
+On PostgreSQL and TiKV the servers have another secret, and only the existence of these keys
+protects the port.
 """
 
 from __future__ import annotations

@@ -23,8 +23,15 @@ def runs_etcd_member(settings: Settings) -> bool:
     return settings.store.backend == "cluster"
 
 
+def is_joinable_on_postgres(settings: Settings) -> bool:
+    """Return whether servers on PostgreSQL join each other, as with the backend `auto`."""
+    return settings.store.backend == "postgres" and settings.security.issue_certificates
+
+
 def uses_derived_certificates(settings: Settings) -> bool:
-    """Return whether etcd members use TLS certificates derived from `cluster.secret`."""
+    """Return whether the etcd ports use TLS certificates derived from a secret of the servers."""
+    if is_joinable_on_postgres(settings):
+        return True
     peers = settings.node.peer_addresses
     is_remote = len(peers) > 1 and any(not peer.is_loopback for peer in peers)
     is_secured = settings.security.issue_certificates or settings.access.required
@@ -44,9 +51,16 @@ def member_listen_address(address: Address) -> Address:
 
 
 def validate_cluster_settings(settings: Settings) -> list[str]:
-    """Return the errors in the settings of the backends `cluster` and `auto`."""
+    """Return the errors in the settings of backends whose servers form a cluster."""
     if settings.store.backend == "auto":
         return list(_auto_setting_errors(settings))
+    if is_joinable_on_postgres(settings):
+        return [
+            f"cluster.{name}: with the backend postgres and security.issue_certificates, "
+            "`decube join` copies the secret to node.data_dir: leave it out"
+            for name in ("secret", "secret_file")
+            if getattr(settings.cluster, name)
+        ]
     return list(_cluster_setting_errors(settings)) if runs_etcd_member(settings) else []
 
 

@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 from decube.config.clusters import PEER_PORT, gossip_address, runs_etcd_member
 from decube.config.listeners import configured_addresses
-from decube.kit.net.addresses import Address, parse_address
+from decube.config.store_addresses import store_addresses
+from decube.kit.net.addresses import Address
 from decube.model.reserved_addresses import (
     ReservedAddressSet,
     canonical_ip_or_empty,
@@ -57,8 +58,7 @@ def _addresses_in_use(settings: Settings) -> Iterator[tuple[Address, str, str]]:
 
 def _reserve_store_endpoints(settings: Settings) -> Iterator[ReservedAddress]:
     """Reserve only the exact addresses: a store elsewhere can have a common port, such as 443."""
-    for endpoint in settings.store.endpoints if settings.store.backend in ("etcd", "tikv") else ():
-        address = parse_address(endpoint.rpartition("//")[2].rstrip("/"))
+    for address in store_addresses(settings):
         if ip := canonical_ip_or_empty(address.host):
             yield reserve_port(address.port, "TCP", "the store", ip)
 

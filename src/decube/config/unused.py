@@ -52,8 +52,8 @@ _CONDITIONS: Final = (
     ),
     _IneffectiveKeysRule(
         ("etcd.max_connections", "etcd.name"),
-        lambda settings: settings.store.backend not in ("embedded", "auto", "tikv"),
-        "it applies to the backends embedded and tikv",
+        lambda settings: settings.store.backend in ("cluster", "etcd"),
+        "it applies to the backends embedded, postgres and tikv",
     ),
     _IneffectiveKeysRule(
         (
@@ -64,8 +64,8 @@ _CONDITIONS: Final = (
             "etcd.max_wals",
             "etcd.quota_backend_bytes",
         ),
-        lambda settings: settings.store.backend == "tikv",
-        "the backend tikv has no data on this server",
+        lambda settings: settings.store.has_front_end,
+        "this backend has no data on this server",
     ),
     _IneffectiveKeysRule(
         ("cluster.own_address",),
@@ -79,7 +79,7 @@ _CONDITIONS: Final = (
     ),
     _IneffectiveKeysRule(
         ("etcd.heartbeat_interval", "etcd.election_timeout"),
-        lambda settings: settings.store.backend in ("embedded", "tikv"),
+        lambda settings: settings.store.backend in ("embedded", "postgres", "tikv"),
         "this store has no elections of etcd",
     ),
     _IneffectiveKeysRule(
@@ -88,23 +88,27 @@ _CONDITIONS: Final = (
         "it applies to the backends etcd and tikv",
     ),
     _IneffectiveKeysRule(
+        ("store.url",),
+        lambda settings: settings.store.backend != "postgres",
+        "it applies to the backend postgres",
+    ),
+    _IneffectiveKeysRule(
         ("store.connect_timeout",),
         lambda settings: not _uses_etcd_backend(settings),
         "it applies to the backend etcd",
     ),
     _IneffectiveKeysRule(
         ("store.username", "store.password"),
-        lambda settings: settings.store.backend in ("embedded", "tikv"),
+        lambda settings: settings.store.backend in ("embedded", "postgres", "tikv"),
         "it applies to the backends etcd and cluster",
     ),
     _IneffectiveKeysRule(
-        (
-            "store.ca_file",
-            "store.cert_file",
-            "store.key_file",
-            "store.request_timeout",
-            "store.leader_ttl",
-        ),
+        ("store.request_timeout", "store.leader_ttl"),
+        lambda settings: settings.store.backend == "embedded",
+        "it applies to the backends etcd, cluster, postgres and tikv",
+    ),
+    _IneffectiveKeysRule(
+        ("store.ca_file", "store.cert_file", "store.key_file"),
         lambda settings: settings.store.backend == "embedded",
         "it applies to the backends etcd, cluster and tikv",
     ),

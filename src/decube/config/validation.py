@@ -84,6 +84,10 @@ def _validate_store(settings: Settings, origin_of: Callable[[str], str]) -> Iter
         )
     if store.backend == "tikv":
         yield from _validate_tikv(settings)
+    if store.backend == "postgres":
+        yield from _validate_postgres(settings, origin_of)
+    if store.has_front_end:
+        yield from _validate_front_end(settings)
     if settings.cluster.secret and settings.cluster.secret_file:
         yield "cluster.secret and cluster.secret_file exclude each other: set one of them"
     if bool(store.cert_file) != bool(store.key_file):
@@ -99,12 +103,35 @@ def _validate_tikv(settings: Settings) -> Iterator[str]:
         endpoint.startswith("https:") for endpoint in settings.store.endpoints
     ):
         yield "store.cert_file: a TiKV cluster with TLS needs a certificate, a key and a CA"
+
+
+def _validate_postgres(settings: Settings, origin_of: Callable[[str], str]) -> Iterator[str]:
+    store = settings.store
+    if not store.url.startswith(("postgres://", "postgresql://")):
+        yield (
+            "store.url: the backend postgres needs one like postgres://USER:PASSWORD@HOST/DATABASE"
+            + origin_of("store.url" if store.url else "store.backend")
+        )
+    elif "@" in store.url.partition("?")[2] or store.url.count("@") > 1:
+        # A part of the password could count as a host, which messages name.
+        yield "store.url: in names and passwords, write @ as %40 and ? as %3F" + origin_of(
+            "store.url"
+        )
+    # Ignoring them would leave the server's certificate unverified.
+    if store.ca_file or store.cert_file:
+        yield (
+            "store.ca_file and store.cert_file do not apply to the backend postgres: add "
+            "sslmode=verify-full, sslrootcert, sslcert and sslkey to store.url"
+        )
+
+
+def _validate_front_end(settings: Settings) -> Iterator[str]:
     tls = listeners.listener_tls_settings(settings, "etcd")
     if tls is not None and tls.ca is None:
         yield (
-            "security.ca_file: with the backend tikv, servers are clients of each other's etcd port"
-            " and need the CA of its certificates; set client_auth to request if other clients have"
-            " none"
+            f"security.ca_file: with the backend {settings.store.backend}, servers are clients of"
+            " each other's etcd port and need the CA of its certificates; set client_auth to"
+            " request if other clients have none"
         )
 
 

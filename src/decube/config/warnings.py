@@ -10,10 +10,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from decube.config.clusters import is_joinable_on_postgres
 from decube.config.keys import keys, setting_value
 from decube.config.listeners import configured_addresses, requires_client_certificates
 from decube.config.replication import describe_unused_peers, unused_peers
-from decube.kit.net.addresses import Address, parse_address
+from decube.config.store_addresses import store_addresses
+from decube.kit.net.addresses import Address
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -69,7 +71,8 @@ def collect_config_warnings(
     if settings.store.backend == "etcd":
         text = "with the backend etcd this server has no etcd API: clients use the endpoints"
         warnings.append(ConfigWarning(text, {"endpoints": list(settings.store.endpoints)}))
-    if settings.store.backend == "tikv" and not settings.node.advertise_address:
+    is_reachable = settings.node.advertise_address or is_joinable_on_postgres(settings)
+    if settings.store.has_front_end and not is_reachable:
         warnings += _warn_unreachable_server(settings)
     return warnings
 
@@ -102,10 +105,9 @@ def _warn_missing_snapshot_directory(settings: Settings) -> Iterator[ConfigWarni
 
 
 def _warn_unreachable_server(settings: Settings) -> Iterator[ConfigWarning]:
-    """Warn if other servers of a TiKV store cannot forward writes to this one."""
+    """Warn if other servers of a shared store cannot forward writes to this one."""
     listening = settings.node.listen_address
-    bare = (endpoint.split("://")[-1].rstrip("/") for endpoint in settings.store.endpoints)
-    clusters = map(parse_address, bare)
+    clusters = store_addresses(settings)
     if listening.is_loopback and not all(cluster.is_loopback for cluster in clusters):
         text = "servers on other machines cannot reach this one, which has to write for them"
         yield ConfigWarning(text, {"setting": "node.listen_address", "address": str(listening)})

@@ -77,7 +77,7 @@ def read_certificates(settings: Settings, now: datetime) -> Certificates:
                 shared[tls] = ServerCertificate(tls, now)
             if name in ("rest", "grpc"):
                 shared[tls].http_tls()
-            if name == "peer" or (name == "etcd" and settings.store.backend == "tikv"):
+            if name == "peer" or (name == "etcd" and settings.store.has_front_end):
                 _validate_client_usage(shared[tls])
         except Invalid as error:
             raise certificate_failure(error) from error

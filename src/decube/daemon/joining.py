@@ -122,8 +122,8 @@ class MachineRegistrar:
             return self._addresses()
         if self._node.servers is None:
             raise Invalid(
-                "servers can join only a cluster with store.backend auto, and this one has "
-                + self._node.settings.store.backend
+                "servers can join only a cluster with store.backend auto, or with postgres and "
+                "security.issue_certificates, and this one has " + self._node.settings.store.backend
             )
         configuration = self._read_configuration()
         server = Server(machine.name, machine.host)

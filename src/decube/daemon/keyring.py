@@ -271,7 +271,8 @@ def _create_handover(
     settings: Settings, backend: Backend, sources: SecretSources
 ) -> SecretHandover | None:
     """Return None for a server without peers."""
-    has_peers = settings.store.backend in ("etcd", "tikv") or backend.replication is not None
+    is_shared = settings.store.backend in ("etcd", "postgres", "tikv")
+    has_peers = is_shared or backend.replication is not None
     return SecretHandover(backend.store, backend.own, sources) if has_peers else None
 
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import uvloop
 
+from decube.config.clusters import is_joinable_on_postgres
 from decube.daemon import data_directory
 from decube.daemon.boot import check_first_start, run_server
 from decube.daemon.process import run_until_signal
@@ -36,7 +37,7 @@ def run(loaded: LoadedSettings) -> int:
     path = data_directory.choose_path(loaded.settings.node.data_dir, os.environ)
     if not os.path.exists(path):  # noqa: PTH110 - `Path.exists` raises if a parent is closed
         check_first_start(loaded.settings, path)
-    if loaded.settings.store.backend == "auto":
+    if loaded.settings.store.backend == "auto" or is_joinable_on_postgres(loaded.settings):
         return _run_growing_server(loaded, path)
     with (
         data_directory.DataDirectory(path) as directory,

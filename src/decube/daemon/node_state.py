@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Literal, NamedTuple, Protocol
 
 from decube.config.clusters import runs_etcd_member
 from decube.config.local_files import describe_local_files, has_other_servers
@@ -88,10 +88,11 @@ class ServerGrant(NamedTuple):
     waits_for: str
     cluster_secrets: tuple[str, ...] = ()
     peer_secret: str = ""
+    backend: Literal["cluster", "postgres"] = "cluster"
 
 
 class ServerAdmission(Protocol):
-    """The list of servers of the backend `auto`."""
+    """The list of servers of the backend `auto`, or of an installation on PostgreSQL."""
 
     @property
     def hosts(self) -> tuple[str, ...]:

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.agent import preflight
 from decube.agent.network.overlaps import HostSubnet, find_cidr_overlaps, read_host_subnets
 from decube.config.clusters import GOSSIP_PORT_OFFSET, PEER_PORT
+from decube.config.store_addresses import store_addresses
 from decube.containers.containerd_paths import MACHINE_PATHS, listener_pid
 from decube.containers.managed_containerd import cni_plugin_directories
 from decube.installation import systemd
@@ -32,7 +33,7 @@ from decube.kit.net.local_addresses import is_own_host
 from decube.kit.release import running_release
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Sequence
 
     from decube.installation.configuration import ServerSettings
     from decube.installation.layout import Installation, Layout
@@ -40,6 +41,7 @@ if TYPE_CHECKING:
 
 _GIB: Final = 1 << 30
 _DATA_BYTES_MIN: Final = _GIB
+_CONNECT_S_MAX: Final = 5.0
 _AGENT_PORT: Final = 10250
 _MEMBER_PORTS: Final = (PEER_PORT, PEER_PORT + GOSSIP_PORT_OFFSET)
 """Those of etcd's peers and of gossip, which a server needs when the cluster has grown."""
@@ -80,7 +82,9 @@ def check_machine(
             f"the upgrade to {upgrade.target.id} has not finished",
             "`decube upgrade` without a file follows it to its end",
         )
-    yield from _check_program(layout, installation)
+    yield from _check_program(
+        layout, installation, needs_etcd=not (server and server.uses_postgres)
+    )
     yield from _check_disk(layout)
     if server:
         yield from _check_server(layout, installation, server)
@@ -135,7 +139,9 @@ def check_networks(
         )
 
 
-def _check_program(layout: Layout, installation: Installation) -> Iterator[Finding]:
+def _check_program(
+    layout: Layout, installation: Installation, *, needs_etcd: bool
+) -> Iterator[Finding]:
     if not installation.command:
         if layout.command.exists() and not layout.command.is_symlink():
             yield Finding(f"{layout.command} is another installation's", "remove it")
@@ -149,7 +155,7 @@ def _check_program(layout: Layout, installation: Installation) -> Iterator[Findi
             if _is_hidden_from_server(path) or not _is_public(path):
                 yield Finding(f"the server's user cannot read {path}", remedy)
                 break
-        if not (shutil.which("etcd") and shutil.which("etcdutl")):
+        if needs_etcd and not (shutil.which("etcd") and shutil.which("etcdutl")):
             problem = "without etcd, this server cannot be one of three"
             yield Finding(problem, "put etcd and etcdutl 3.7 on PATH before", is_warning=True)
 
@@ -203,13 +209,32 @@ def _check_server(
             f"write them to {layout.environment} with mode 0600, and run `decube install`",
             is_warning=True,
         )
+    if server.uses_postgres:
+        yield from check_database(list(store_addresses(server.settings)))
     if not systemd.status(UNITS["server"]).has_exited:
         return
     for key, address in server.listeners().items():
         yield from check_port(address, "the server", key)
-    for port in _MEMBER_PORTS:
+    for port in () if server.uses_postgres else _MEMBER_PORTS:
         for finding in check_port(Address(ALL_INTERFACES, port), "one of three servers", ""):
             yield finding._replace(is_warning=True)
+
+
+def check_database(addresses: Sequence[Address]) -> Iterator[Finding]:
+    """Check that one host of PostgreSQL accepts connections. The server's start tests the login."""
+    failures = []
+    for address in addresses:
+        try:
+            socket.create_connection((address.host, address.port), _CONNECT_S_MAX).close()
+        except OSError as error:
+            failures.append(f"{address} ({system_reason(error)})")
+        else:
+            return
+    if failures:
+        yield Finding(
+            f"cannot connect to PostgreSQL at {', '.join(failures)}",
+            "start it, open its port to this machine, or correct store.url",
+        )
 
 
 def check_shared_containerd_paths(layout: Layout) -> Iterator[Finding]:

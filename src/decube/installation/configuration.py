@@ -77,6 +77,11 @@ class ServerSettings:
     text: str
     settings: Settings
 
+    @property
+    def uses_postgres(self) -> bool:
+        """Whether the store is a database, so that servers need no etcd."""
+        return self.settings.store.backend == "postgres"
+
     def networks(self, *, is_new: bool) -> ClusterNetworks | None:
         """Return the cluster's networks; None if only an existing cluster's store has them."""
         orchestrator = self.settings.orchestrator
@@ -154,6 +159,8 @@ def resolve_settings(
         manifests: RawSettings = {"orchestrator.manifests_dir": str(layout.manifests)}
         listeners = _default_listeners(installation.host, given)
         text = _render(required | listeners | _DEFAULTS | manifests | given)
+    if (_parse(text) | given).get("store.backend") == "postgres":
+        required["store.backend"] = "postgres"
     settings = _load(layout, installation, text)
     expected = _load(layout, installation, _render(_parse(text) | given | required))
     differing = [

@@ -67,7 +67,7 @@ class LocalServer:
         socket = self.directory / SERVER_MANAGER_DIRECTORY / MANAGER_SOCKET
         # A first server has a manager before it has an etcd member, to find the other servers.
         state = read_server_state(self.directory)
-        if not socket.is_socket() or (state is not None and state.backend == "embedded"):
+        if not socket.is_socket() or (state is not None and state.backend != "cluster"):
             return None
         # The manager itself waits for members that do not respond.
         status = RestClient(f"unix:{socket}", 2 * self._timeout_s).call("GET", "/cluster")
@@ -88,6 +88,14 @@ class LocalServer:
 
     def other_servers(self) -> dict[str, str]:
         """Return the URL of the REST API of each other server, by its name."""
+        state = read_server_state(self.directory)
+        if state is not None and state.backend == "postgres":
+            own = urlsplit(_url(self.info()["address"]))
+            return {
+                server.name: f"{own.scheme}://{Address(server.host, own.port or 0)}"
+                for server in state.server_list.servers
+                if server != state.own
+            }
         cluster = self.cluster()
         if cluster is None:
             peers = self.replication().peers

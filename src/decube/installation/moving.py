@@ -41,7 +41,7 @@ def check_move(layout: Layout, state: ServerState, host: str) -> Iterator[Findin
     for server in others:
         if server.host == host:
             yield Finding(f"{server.name} has the address {host}", "give another --host")
-    if state.backend == "embedded":
+    if state.backend != "cluster":
         return
     if not has_member_data(layout.server_data):
         yield Finding(

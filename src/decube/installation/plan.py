@@ -48,6 +48,11 @@ _OWN_TOKEN_TTL_S: Final = 600
 _MOVES_WITH_INSTALL: Final = Finding(
     "this machine is a server at another address", "`decube install --host ADDRESS` moves it"
 )
+_RESTORES_DATABASE_FIRST: Final = Finding(
+    "--restore does not fill a database",
+    "run `decube snapshots restore --from LOCATION --config FILE --secret-file FILE`, then this "
+    "command without --restore",
+)
 
 
 @dataclass(frozen=True)
@@ -83,10 +88,14 @@ def plan_install(  # noqa: PLR0913, PLR0917 - the options of the command
     if not installation.joined:
         rest = server.settings.api.rest.address.reachable
         installation = replace(installation, rest_urls=(f"https://{rest}",))
-    is_new = not (restore or server_data.has_store(layout))
+    if restore and server.uses_postgres:
+        reject_problems([_RESTORES_DATABASE_FIRST])
+    # With its secret, a first server continues the cluster that is in the database.
+    has_database = server.uses_postgres and bool(secrets or state)
+    is_new = not (restore or has_database or server_data.has_store(layout))
     warnings = reject_problems(
         (
-            *_check_origin_of_data(layout, installation, restore),
+            *_check_origin_of_data(layout, installation, restore, has_database=has_database),
             *check_machine(layout, installation, server, server.networks(is_new=is_new)),
         )
     )
@@ -105,7 +114,7 @@ def plan_install(  # noqa: PLR0913, PLR0917 - the options of the command
         *before_move,
         move_step(layout, installation.host)
         if has_peers
-        else _first_server_step(layout, installation),
+        else _first_server_step(layout, installation, server),
         *_server_steps(layout, units),
         Step("register the node and the executor", credentials.are_complete, join_itself),
         *_client_steps(layout, installation, units),
@@ -114,14 +123,16 @@ def plan_install(  # noqa: PLR0913, PLR0917 - the options of the command
     return Plan(installation, server, warnings, steps)
 
 
-def _first_server_step(layout: Layout, installation: Installation) -> Step:
+def _first_server_step(layout: Layout, installation: Installation, server: ServerSettings) -> Step:
     name, host = installation.name, installation.host
 
     def is_done() -> bool:
         state = read_server_state(layout.server_data)
         return state is not None and state.own == Server(name, host)
 
-    prepare = partial(prepare_first_server, layout.server_data, name, host)
+    prepare = partial(
+        prepare_first_server, layout.server_data, name, host, uses_postgres=server.uses_postgres
+    )
     return Step("make this machine the first server", is_done, prepare)
 
 
@@ -245,7 +256,7 @@ def _agent_address_step(layout: Layout, name: str, address: str) -> Step:
 
 
 def _check_origin_of_data(
-    layout: Layout, installation: Installation, restore: Restore | None
+    layout: Layout, installation: Installation, restore: Restore | None, *, has_database: bool
 ) -> Iterator[Finding]:
     """Keep `install` from replacing a cluster by an empty one, or from ignoring a snapshot."""
     has_data = server_data.has_store(layout) or bool(read_server_state(layout.server_data))
@@ -266,7 +277,10 @@ def _check_origin_of_data(
             f"this machine has joined the cluster at {installation.joined}",
             "repeat `decube join`; for a cluster of its own, run `decube uninstall` first",
         )
-    elif not (has_data or restore) and Credentials(layout, installation, "server").known_clusters():
+    elif (
+        not (has_data or restore or has_database)
+        and Credentials(layout, installation, "server").known_clusters()
+    ):
         yield Finding(
             f"this machine belongs to a cluster whose data is not in {layout.server_data}",
             "use `decube join` or --restore; `decube uninstall` or `decube agent reset` leaves it",

@@ -3,6 +3,8 @@
 It says who this server is, which servers the cluster has, and which store this one uses. Replacing
 it with the backend `cluster` is the moment at which the first server's data moves to etcd. A
 joining server has that backend from the beginning, so it never opens an embedded store.
+
+Installed servers on PostgreSQL have the file too, with the backend `postgres`.
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ class ServerState(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """The content of `servers.json`. The field names are the file format."""
 
     own: Server
-    backend: Literal["embedded", "cluster"]
+    backend: Literal["embedded", "cluster", "postgres"]
     peer_secret: str
     """Protects the traffic between the servers, and identifies their cluster."""
     server_list: ServerList
@@ -95,7 +97,9 @@ def has_server_list(directory: Path, servers: ServerList) -> bool:
     return state is not None and state.server_list == servers
 
 
-def prepare_first_server(directory: Path, name: str, host: str) -> ServerState:
+def prepare_first_server(
+    directory: Path, name: str, host: str, *, uses_postgres: bool = False
+) -> ServerState:
     """Make an existing data directory that of a cluster's first server. Repeatable.
 
     A server keeps its name and host once others have joined it. Raises `Conflict` if the directory
@@ -104,15 +108,19 @@ def prepare_first_server(directory: Path, name: str, host: str) -> ServerState:
     state, own = read_server_state(directory), Server(name, host)
     if state is not None and (state.own == own or len(state.server_list.servers) > 1):
         return state
-    if has_member_data(directory):
+    if has_member_data(directory) and not (state and state.backend == "postgres"):
         raise Conflict(
             f"{directory} has the data of an etcd member, but no {SERVER_STATE_FILE}",
             hint="repeat `decube join`, or set store.backend to cluster if it ran with that",
         )
     if state is None:
-        servers = ServerList((own,))
+        # An embedded store counts until its data has arrived in the database.
+        is_new = uses_postgres and not (directory / EMBEDDED_DIRECTORY).exists()
         state = ServerState(
-            own=own, backend="embedded", peer_secret=new_secret(), server_list=servers
+            own=own,
+            backend="postgres" if is_new else "embedded",
+            peer_secret=new_secret(),
+            server_list=ServerList((own,)),
         )
     state = replace(state, own=own, server_list=state.server_list.with_servers(own))
     write_server_state(directory, state)
@@ -159,7 +167,7 @@ def prepare_joining_server(directory: Path, request: JoinRequest, response: Join
         )
     joined = ServerState(
         own=Server(request.name, request.host),
-        backend=state.backend if state is not None and is_repeated else "cluster",
+        backend=state.backend if state is not None and is_repeated else response.backend,
         peer_secret=response.peer_secret,
         server_list=response.server_list,
     )

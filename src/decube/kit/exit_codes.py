@@ -34,7 +34,7 @@ MEANINGS: Mapping[ExitCode, str] = {
     ExitCode.DATA_DIRECTORY_NOT_WRITABLE: "The data directory cannot be created or written.",
     ExitCode.DISK_FULL: "The disk of the data directory is full.",
     ExitCode.NEWER_FORMAT: "The data was written by a newer version.",
-    ExitCode.STORE_UNREACHABLE: "Backends `etcd` and `tikv`: no endpoint responded.",
+    ExitCode.STORE_UNREACHABLE: "Backends `etcd`, `postgres` and `tikv`: no endpoint responded.",
     ExitCode.CANNOT_LISTEN: "An address is not one of this machine, its name cannot be resolved, "
     "or its port is not allowed.",
     ExitCode.CERTIFICATE_UNUSABLE: "A certificate, key or CA of `security` is missing, expired or "
@@ -48,7 +48,8 @@ MEANINGS: Mapping[ExitCode, str] = {
     "networks, and they are different. The next start uses them.",
     ExitCode.STORE_MISSING: "The server had a store, but `etcd.data_dir` and `etcd.wal_dir` do "
     "not lead to it: a disk is not mounted, or a setting has changed. Or a restore into its data "
-    "directory has not finished.",
+    "directory has not finished. Backend `postgres`: the database is empty or older than the store "
+    "that the server has seen.",
 }
 
 

@@ -80,6 +80,8 @@ class JoinResponse(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     cluster_secrets: tuple[str, ...] = ()
     peer_secret: str = ""
     server_list: ServerList = ServerList()
+    backend: Literal["cluster", "postgres"] = "cluster"
+    """For a server: the store that it will use."""
     waits_for: str = ""
     """For a server: why it will not serve yet."""
     replaced: str = ""
@@ -103,6 +105,8 @@ class Retirement(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Whether a machine with this name was retired before."""
     is_server: bool = False
     remaining_servers: int = 0
+    uses_postgres: bool = False
+    """Whether it is a server whose store is a database, so that the others need no quorum."""
     is_node: bool = False
     is_ready: bool = False
     pods: int = 0

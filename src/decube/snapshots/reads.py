@@ -121,8 +121,8 @@ class SnapshotReads:
     def _require_restore(self) -> Restore:
         if self._restore is None:
             raise Invalid(
-                "a snapshot cannot be restored in place on the backend etcd, cluster or tikv: "
-                "other programs may use that store",
+                "a snapshot cannot be restored in place on the backend etcd, cluster, postgres or "
+                "tikv: other programs may use that store",
                 reason="backend",
                 hint="on three servers, `decube cluster restore --replace-data` goes back to an "
                 "etcd backup, which `decube cluster snapshot list` shows and can be older; "

@@ -11,7 +11,7 @@ import pytest
 from tests.support.node import EtcdProcess, NodeProcess
 from tests.support.peers import peer, run_peer
 from tests.support.store.backends import ENGINES
-from tests.support.store.tikv import etcd_port
+from tests.support.store.front_end import ETCD_PORTS
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -74,11 +74,14 @@ def test_requests_of_api_servers_get_the_responses_of_a_real_etcd(pair: Pair, en
     check(pair, engine, seed=1, requests=400, timeout_s=100)
 
 
-def test_requests_to_a_tikv_cluster_get_the_responses_of_a_real_etcd(tmp_path: Path) -> None:
+@pytest.mark.parametrize("backend", ETCD_PORTS)
+def test_requests_to_a_shared_store_get_the_responses_of_a_real_etcd(
+    backend: str, tmp_path: Path
+) -> None:
     peer("kubecheck")
     with (
         EtcdProcess(tmp_path, "--watch-progress-notify-interval=200ms") as etcd,
-        etcd_port(progress_interval_s=0.2) as address,
+        ETCD_PORTS[backend](progress_interval_s=0.2) as address,
     ):
         etcd.ensure_started()
         check_pair((address, etcd.etcd_address), seed=1, requests=400, timeout_s=100)

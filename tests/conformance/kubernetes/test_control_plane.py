@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.node import NodeProcess
 from tests.support.store.backends import ENGINES
+from tests.support.store.postgres import PostgresNode, quick_postgres
 from tests.support.store.tikv import TikvNode, TikvStandIn
 from tests.support.tools import require
 from tests.support.waiting import wait_until
@@ -22,7 +23,13 @@ if TYPE_CHECKING:
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize(
     "engine",
-    [*ENGINES, *(pytest.param(engine, marks=pytest.mark.slow) for engine in ("memory", "tikv"))],
+    [
+        *ENGINES,
+        *(
+            pytest.param(engine, marks=pytest.mark.slow)
+            for engine in ("memory", "postgres", "tikv")
+        ),
+    ],
 )
 def test_a_deployment_runs_and_survives_a_restart_of_a_durable_store(
     tmp_path: Path, engine: str
@@ -34,6 +41,8 @@ def test_a_deployment_runs_and_survives_a_restart_of_a_durable_store(
         if engine == "tikv":
             address = stack.enter_context(TikvStandIn()).address
             store: NodeProcess = TikvNode(tmp_path, address)
+        elif engine == "postgres":
+            store = PostgresNode(tmp_path, stack.enter_context(quick_postgres()).url)
         else:
             store = NodeProcess(tmp_path, DECUBE_STORE_ENGINE=engine)
         cluster = stack.enter_context(ControlPlane(tmp_path, store))

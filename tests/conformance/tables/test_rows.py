@@ -109,8 +109,9 @@ async def test_a_row_is_numbered_and_read(db: Database) -> None:
 
 
 async def test_any_text_is_stored_and_found_in_every_field(db: Database, backend: str) -> None:
-    # The key of an index has the text twice, and TiKV's keys have at most 4,000 bytes.
-    texts = [text[:1900] for text in HOSTILE] if backend == "remote-tikv" else HOSTILE
+    # The key of an index has the text twice, and the front end's keys have at most 4,000 bytes.
+    has_front_end = backend in ("remote-postgres", "remote-tikv")
+    texts = [text[:1900] for text in HOSTILE] if has_front_end else HOSTILE
     await db.insert_many(everything(text, text) for text in texts)
     for text in texts:
         row = everything(text, text)

@@ -33,8 +33,8 @@ from decube.model.reserved_keys import (
     OwnerToken,
 )
 from decube.store.embedded import EtcdListenerOptions, ListenerTls
+from decube.store.front_end import FrontEndOptions, FrontEndPort
 from decube.store.remote import RemoteOptions, RemoteStore, TlsOptions
-from decube.store.tikv import TikvOptions, TikvPort
 from decube.store.types import Delete, KeyRange, Put, Txn
 
 if TYPE_CHECKING:
@@ -213,7 +213,7 @@ async def serve(
         listener = await own.serve_etcd(options)
         stack.push_async_callback(listener.stop)
         return own, listener.address
-    front = await TikvPort.open(TikvOptions(secret=SECRET.encode()), options)
+    front = await FrontEndPort.open(FrontEndOptions(secret=SECRET.encode()), options)
     stack.push_async_callback(front.stop)
     tls = TlsOptions(ca_file=files.ca_file)
     store = RemoteStore(RemoteOptions(endpoints=(front.address,), tls=tls, identify=front.identify))

@@ -31,7 +31,7 @@ from decube.model.reserved_keys import (
 from decube.pb.etcd import election_pb2
 from decube.pb.etcd import rpc_pb2 as rpc
 from decube.store.embedded import EtcdListenerOptions
-from decube.store.tikv import TikvOptions, TikvPort
+from decube.store.front_end import FrontEndOptions, FrontEndPort
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn, WatchRequest
 
 if TYPE_CHECKING:
@@ -93,7 +93,7 @@ async def open_port(backend: str, stack: AsyncExitStack) -> Port:
         stack.push_async_callback(listener.stop)
         address = listener.address
     else:
-        front = await TikvPort.open(TikvOptions(secret=b"secret"), options)
+        front = await FrontEndPort.open(FrontEndOptions(secret=b"secret"), options)
         stack.push_async_callback(front.stop)
         address = front.address
         store = await stack.enter_async_context(remote(address, identify=front.identify))

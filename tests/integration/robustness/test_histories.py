@@ -7,7 +7,9 @@ watches keep every guarantee of etcd's API, against the store's own log.
 from __future__ import annotations
 
 import itertools
+from contextlib import ExitStack
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 import pytest
@@ -20,7 +22,7 @@ from tests.support.etcd.robustness import (
     etcd_target,
     faulty_target,
 )
-from tests.support.store.tikv_port import tikv_target
+from tests.support.store.front_end_port import postgres_target, tikv_target
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -91,6 +93,24 @@ async def test_a_store_with_a_slow_and_failing_disk_keeps_every_guarantee(
 
 async def test_a_store_in_a_tikv_cluster_keeps_every_guarantee(trials: Trials) -> None:
     await check(trials, tikv_target, Plan("etcd", ("kill", "cut")), Totals())
+
+
+async def test_a_store_in_postgresql_keeps_every_guarantee(trials: Trials) -> None:
+    plan = Plan("kubernetes", ("kill_postgres", "fail_over_postgres"))
+    with ExitStack() as resources:
+        await check(trials, partial(postgres_target, resources), plan, Totals())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("mix", MIXES)
+async def test_histories_with_all_faults_of_postgresql_keep_every_guarantee(
+    trials: Trials, mix: str, seed: int
+) -> None:
+    faults = ("pause_postgres", "kill", "kill_postgres", "lose_responses", "fail_over_postgres")
+    plan = Plan(mix, faults[seed:] + faults[:seed], seed)
+    with ExitStack() as resources:
+        await check(trials, partial(postgres_target, resources), plan, Totals())
 
 
 @pytest.mark.slow

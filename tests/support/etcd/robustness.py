@@ -25,7 +25,7 @@ from tools.ports import free_port
 from tools.servers import DECUBE
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
     from pathlib import Path
 
 END_SECONDS_MAX = 60.0
@@ -41,6 +41,7 @@ class Target:
     etcd_address: str
     data: Path
     log_arguments: Callable[[Path], list[str]]
+    own_faults: Mapping[str, Callable[[], None]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -152,7 +153,8 @@ async def make_history(target: Target, plan: Plan, report: Path) -> dict[str, An
                 await traffic.stdout.readline()
             for fault in plan.faults:
                 await asyncio.sleep(plan.seconds * dice.uniform(0.6, 1.4))
-                await FAULTS[fault](scene)
+                own = target.own_faults.get(fault)
+                await (asyncio.to_thread(own) if own else FAULTS[fault](scene))
             await asyncio.sleep(plan.seconds * dice.uniform(0.6, 1.4))
             async with asyncio.timeout(END_SECONDS_MAX):
                 # The clients stop at the end of their input.

@@ -27,7 +27,7 @@ from decube.kit.errors import DecubeError
 from decube.model.joining import JoinRequest, JoinResponse
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
     from pathlib import Path
 
     from tests.support.network.switch import MachineNetwork
@@ -137,6 +137,7 @@ class GrowingCluster:
 
     def __init__(self, directory: Path, switch: Switch) -> None:
         self._directory, self._switch = directory, switch
+        self.test_host = switch.address
         self.servers: list[GrowingServer] = []
         self.written: dict[str, str] = {}
         """The `resourceVersion` of each ConfigMap whose creation was acknowledged."""
@@ -222,12 +223,15 @@ class GrowingCluster:
 
 
 @contextmanager
-def growing_cluster(directory: Path) -> Iterator[GrowingCluster]:
-    """Start a first server. The block runs in the network of the test."""
+def growing_cluster(
+    directory: Path, prepare: Callable[[GrowingCluster], None] = lambda _: None
+) -> Iterator[GrowingCluster]:
+    """Start a first server, after `prepare`. Both run in the network of the test."""
     switch = Switch("172.30.0")
     cluster = GrowingCluster(directory, switch)
     try:
         with switch.entered():
+            prepare(cluster)
             cluster.first.start()
             cluster.first.wait_for_health()
             yield cluster

@@ -16,6 +16,7 @@ _SIGNED: Final = "run by tests/integration/installation/test_signed_installation
 _NO_DOCKER: Final = "tests have no Docker engine and no registry"
 
 NOT_RUN: Final[dict[str, dict[str, str]]] = {
+    "postgresql.md": {"": "it needs the reader's database; see tests/integration/store_postgres"},
     "plans.md": {"": "it needs the reader's applications; see tests/integration/plans"},
     "usage.md": {"": "tests/integration/containers/test_deleted_pods.py has the pods for it"},
     "access.md": {

@@ -14,9 +14,9 @@ from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.errors import Unavailable
 from decube.store.embedded import EmbeddedOptions, EmbeddedStore, EtcdListenerOptions
+from decube.store.front_end import FrontEndOptions, FrontEndPort
 from decube.store.metered import MeteredStore
 from decube.store.remote import RemoteOptions, RemoteStore
-from decube.store.tikv import TikvOptions, TikvPort
 from decube.store.types import (
     LATEST,
     NO_LEASE,
@@ -50,6 +50,7 @@ BACKENDS = (
     "embedded-log",
     "embedded-disk",
     "remote-decube",
+    "remote-postgres",
     "remote-tikv",
     *(f"remote-etcd-{version}" for version in ETCD_VERSIONS),
 )
@@ -64,6 +65,10 @@ async def opened(backend: str, directory: Path, address: str | None) -> AsyncIte
     if backend.startswith("remote-etcd"):
         assert address is not None
         async with remote(address) as store:
+            yield store
+    elif backend == "remote-postgres":
+        assert address is not None
+        async with on_postgres(address) as served, remote(served.address) as store:
             yield store
     elif backend == "remote-tikv":
         assert address is not None
@@ -110,10 +115,23 @@ async def serving(store: EmbeddedStore, address: str = "127.0.0.1:0") -> AsyncIt
 
 
 @asynccontextmanager
-async def on_tikv(*endpoints: str) -> AsyncIterator[TikvPort]:
+async def on_tikv(*endpoints: str) -> AsyncIterator[FrontEndPort]:
     """Serve etcd's API on a TiKV cluster."""
-    port = await TikvPort.open(
-        TikvOptions(endpoints=endpoints, secret=b"secret"),
+    port = await FrontEndPort.open(
+        FrontEndOptions(endpoints=endpoints, secret=b"secret"),
+        EtcdListenerOptions(address="127.0.0.1:0"),
+    )
+    try:
+        yield port
+    finally:
+        await port.stop()
+
+
+@asynccontextmanager
+async def on_postgres(url: str) -> AsyncIterator[FrontEndPort]:
+    """Serve etcd's API on a PostgreSQL database."""
+    port = await FrontEndPort.open(
+        FrontEndOptions(postgres_url=url, timeout_s=WAIT_S_MAX),
         EtcdListenerOptions(address="127.0.0.1:0"),
     )
     try:

@@ -2,19 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import subprocess
-from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from tests.support.node import NodeProcess
 from tests.support.peers import peer
 
-from decube.store.embedded import EtcdListenerOptions
-from decube.store.tikv import TikvOptions, TikvPort
-
 if TYPE_CHECKING:
-    from collections.abc import Iterator
     from pathlib import Path
     from types import TracebackType
     from typing import Self
@@ -79,21 +73,3 @@ class TikvNode(NodeProcess):
         directory.mkdir(parents=True, exist_ok=True)
         backend = {"DECUBE_STORE_BACKEND": "tikv", "DECUBE_STORE_ENDPOINTS": cluster_address}
         super().__init__(directory, **backend, **settings)
-
-
-@contextmanager
-def etcd_port(progress_interval_s: float = 600.0) -> Iterator[str]:
-    """Serve only etcd's API on a new cluster, without the keys of a server; yield the address."""
-    with TikvStandIn() as cluster:
-        port = asyncio.run(
-            TikvPort.open(
-                TikvOptions(endpoints=(cluster.address,), secret=b"secret"),
-                EtcdListenerOptions(
-                    address="127.0.0.1:0", watch_progress_notify_interval_s=progress_interval_s
-                ),
-            )
-        )
-        try:
-            yield port.address
-        finally:
-            asyncio.run(port.stop())

@@ -1,4 +1,4 @@
-"""The log of a store in a TiKV cluster, from the batches that the stand-in received.
+"""The log of a store in TiKV or PostgreSQL, from the batches that it received.
 
 `crates/front-end/src/keys.rs` and `values.rs` describe the keys and values. A batch has the writes
 of several requests, in the order of their revisions. Granted leases come first, compactions last.

@@ -153,6 +153,8 @@ KEY_TESTS = {
     "store.log_retention": KEPT_FILES,
     "store.log_retention_bytes": KEPT_FILES,
     "store.endpoints": f"{SHARED_STORE}::test_servers_share_the_store_and_agree_on_the_leader",
+    "store.url": "integration/store_postgres/test_connections.py::"
+    "test_an_unreachable_database_is_named_without_the_password",
     "store.ca_file": REMOTE_TLS,
     "store.cert_file": REMOTE_TLS,
     "store.key_file": REMOTE_TLS,

@@ -231,9 +231,11 @@ def test_the_default_engine_depends_on_the_orchestrator(
         ("replication: {enabled: perhaps}", '"perhaps" is neither true nor false'),
         (
             "store: {backend: etdc}",
-            r'"etdc" is not one of embedded, auto, cluster, etcd, tikv; did you mean etcd\?',
+            r'"etdc" is not one of embedded, auto, cluster, etcd, postgres, tikv; did you mean etc',
         ),
         ("store: {backend: etcd}", "store.endpoints: the backend etcd needs at least one"),
+        ("store: {backend: postgres}", "store.url: the backend postgres needs one like"),
+        ("store: {backend: postgres, url: 'postgres://a', ca_file: a}", "add sslmode=verify-full"),
         ("store: {backend: tikv}", "store.endpoints: the backend tikv needs at least one"),
         ("store: {backend: tikv, endpoints: ['https://a:1']}", "needs a certificate, a key and a"),
         (

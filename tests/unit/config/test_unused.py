@@ -19,7 +19,7 @@ def keys_without_effect(environment: dict[str, str]) -> dict[str, str | None]:
         (
             {"DECUBE_STORE_LEADER_TTL": "9s"},
             "store.leader_ttl",
-            "applies to the backends etcd, cluster and tikv",
+            "applies to the backends etcd, cluster, postgres and tikv",
         ),
         (
             {"DECUBE_STORE_ENGINE": "memory", "DECUBE_ETCD_WAL_DIR": "/w"},

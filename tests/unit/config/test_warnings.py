@@ -59,6 +59,7 @@ def test_the_example_of_earlier_versions_causes_warnings() -> None:
             {"store.backend": "tikv", "store.endpoints": "10.0.0.1:2379"},
             "servers on other machines cannot reach this one",
         ),
+        ({"store.backend": "postgres", "store.url": "postgres://a:b@[::1],127.0.0.1:1/c"}, ""),
         ({"store.backend": "tikv", "store.endpoints": "127.0.0.1:2379"}, ""),
         (
             {"replication.role": "primary", "replication.token": '"a"'},

@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use decube_front_end::key_value::{KeyValue, Memory, Tikv, TikvOptions};
+use decube_front_end::key_value::{
+    KeyValue, Memory, OpenError, Postgres, PostgresOptions, Tikv, TikvOptions,
+};
 use decube_front_end::{FrontEnd, Options};
 use decube_tls::{ClientTls, ServerTls, TlsError, TlsFiles};
 use parking_lot::Mutex;
@@ -20,9 +22,14 @@ use crate::server::{EtcdServer, ServeError};
 /// Time to give up the seat when the server stops. Without it the others wait longer.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The storage cluster of a front end.
-#[derive(Clone, Debug)]
+/// How long PostgreSQL keeps replaced values for reads in progress.
+const POSTGRES_HISTORY: Duration = Duration::from_secs(60);
+
+/// The storage cluster of a front end. It has no `Debug`, because the URL may contain a password.
+#[derive(Clone)]
 pub struct ClusterOptions {
+    /// The URL of a PostgreSQL database, which is used instead of `endpoints` and `tls`.
+    pub postgres_url: Option<String>,
     /// The placement drivers of a TiKV cluster. Without any, the data is in memory, for tests.
     pub endpoints: Vec<String>,
     /// The certificates for connections to the cluster; `None`: without TLS.
@@ -40,6 +47,9 @@ pub enum FrontEndError {
     /// The certificates for the cluster cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
+    /// The database cannot be opened.
+    #[error(transparent)]
+    Postgres(#[from] OpenError),
     /// The cluster does not respond.
     #[error("the storage cluster cannot be used: {0}")]
     Cluster(decube_front_end::Error),
@@ -68,10 +78,13 @@ impl FrontEndServer {
             .thread_name("front-end")
             .enable_all()
             .build()?;
-        let ClusterOptions { endpoints, tls, timeout } = cluster;
+        let ClusterOptions { postgres_url, endpoints, tls, timeout } = cluster;
         let tls = tls.map(ClientTls::open).transpose()?;
         let front = runtime.block_on(async {
-            let engine: Arc<dyn KeyValue> = if endpoints.is_empty() {
+            let engine: Arc<dyn KeyValue> = if let Some(url) = postgres_url {
+                let options = PostgresOptions { url, timeout, history: POSTGRES_HISTORY };
+                Arc::new(Postgres::open(options).await?)
+            } else if endpoints.is_empty() {
                 Arc::new(Memory::default())
             } else {
                 Arc::new(Tikv::new(TikvOptions { endpoints, tls, timeout }))

@@ -117,7 +117,8 @@ async def _inspect(session: Session, name: str, *, unknown: bool) -> tuple["Reti
             f"{count_of(len(volumes), 'local volume')} will be out of reach, and pods that need "
             f"one will wait; the files stay on {name}: {join_abbreviated(volumes, _NAMES_MAX)}"
         )
-    if found.is_server and found.remaining_servers == MEMBERS_MIN - 1:
+    needs_quorum = found.is_server and not found.uses_postgres
+    if needs_quorum and found.remaining_servers == MEMBERS_MIN - 1:
         warnings.append("two servers remain, and neither may fail until a third has joined")
     return found, warnings
 
@@ -126,6 +127,8 @@ def _describe_gaps(found: "Retirement") -> Iterator[str]:
     """Yield the ways in that the retirement cannot close."""
     if servers := join_abbreviated(found.old_servers, _NAMES_MAX):
         yield f"servers of an earlier release accept its certificate until their upgrade: {servers}"
+    if found.uses_postgres:
+        yield "it has the credentials of store.url, and so access to all data: replace them"
     if found.is_executor and not found.tokens:
         yield (
             "its executor has no token of its own: if it uses that of another user, revoke it "

@@ -115,6 +115,7 @@ def install(
         decube install --dry-run
         decube install --release-key minisign.pub
         decube install --host 10.0.0.1 --set snapshot.location=s3://backups/prod
+        decube install --config postgres.yaml
         decube install --virtual-address 10.0.0.10 --load-balancer-pool 10.0.0.64/28
         decube install --restore s3://backups/prod --secret-file cluster-secret.key
     """

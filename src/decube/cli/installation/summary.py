@@ -26,6 +26,7 @@ def summarize(layout: Layout, plan: Plan) -> dict[str, Any]:
         return summary | {"is_waiting": True}
     settings, host = plan.server.settings, plan.installation.host
     summary["page"] = f"https://{_advertised(settings.api.rest.address, host)}"
+    summary["backend"] = settings.store.backend
     summary["kubeconfig"] = str(layout.admin_kubeconfig)
     summary["snapshot_location"] = settings.snapshot.location
     if not plan.installation.joined:
@@ -66,7 +67,7 @@ def format_summary(result: Mapping[str, Any]) -> str:
     elif len(servers := result.get("servers", ())) > 1:
         lines += ["", f"The cluster has {len(servers)} servers: {', '.join(servers)}."]
     if "join" in result:
-        lines += _format_invitation(result["join"])
+        lines += _format_invitation(result["join"], result.get("backend", "auto"))
         lines += [
             "",
             "Save the cluster secret on another machine. A snapshot cannot be restored without it:",
@@ -77,12 +78,13 @@ def format_summary(result: Mapping[str, Any]) -> str:
     return "\n".join(lines)
 
 
-def _format_invitation(join: Mapping[str, Any]) -> list[str]:
+def _format_invitation(join: Mapping[str, Any], backend: str) -> list[str]:
+    machines = "another one" if backend == "postgres" else "two machines"
     lines = [
         "",
         f"To add a node, run this on it as root, before {join['expires']}:",
         f"  {join['node_command']}",
-        "For high availability, run this on two machines. Its token admits all roles, so keep it",
+        f"For high availability, run this on {machines}. Its token admits all roles, so keep it",
         "as secret as root's password:",
         f"  {join['server_command']}",
         "After unpacking the archive there, `decube` is ./decube-*/bin/decube.",

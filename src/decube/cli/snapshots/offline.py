@@ -13,6 +13,7 @@ import structlog
 
 from decube.cli.kv.target import EtcdTarget, run_with_store
 from decube.cli.snapshots.directories import RestoreTarget, creating_target
+from decube.cli.snapshots.postgres import configured_postgres_url, open_postgres
 from decube.cli.snapshots.recovery import (
     OfflineRecovery,
     list_or_revoke_restored_tokens,
@@ -51,7 +52,7 @@ _CHECKSUM_HINT: Final = (
 async def restore_to_etcd(
     options: OfflineOptions, report: ProgressCallback, server: Server
 ) -> dict[str, Any]:
-    """Restore a snapshot into an empty etcd."""
+    """Restore a snapshot into an empty etcd, or into the empty PostgreSQL of `--config`."""
     from decube.model.access_state import KEY
     from decube.store.remote.restore import RemoteRestore, check_largest_key_fits
     from decube.store.types import Put
@@ -98,6 +99,10 @@ async def restore_to_etcd(
         await filling.finish(*([Put(KEY, state)] if state else ()))
         return result | restore_consequences_field(plan)
 
+    if url := configured_postgres_url(options):
+        first_revision = int(manifest.etcd_revision) + _REVISION_MARGIN
+        async with open_postgres(url, first_revision) as store:
+            return {"snapshot": manifest.id, "to": "postgres", **await fill(store)}
     target = EtcdTarget(
         endpoints=options.to_endpoint,
         timeout=server.timeout,

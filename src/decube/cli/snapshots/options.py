@@ -41,7 +41,7 @@ class OfflineOptions:
         Path | None,
         Parameter(
             help="Instead of --data-dir: the server's configuration file. Its node.data_dir, "
-            "etcd.data_dir and etcd.wal_dir are used.",
+            "etcd.data_dir and etcd.wal_dir are used, or the empty database of its store.url.",
             group=_GROUP,
         ),
     ] = None

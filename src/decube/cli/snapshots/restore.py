@@ -96,12 +96,14 @@ def restore(
 
 
 def restore_without_server(options: OfflineOptions, server: Server = Server()) -> dict[str, Any]:
-    """Restore into a new data directory or an empty etcd, with a progress bar."""
+    """Restore into a new data directory or an empty etcd or PostgreSQL, with a progress bar."""
     import asyncio
 
     from decube.cli.snapshots import offline
+    from decube.cli.snapshots.postgres import configured_postgres_url
 
-    work = offline.restore_to_etcd if options.to_endpoint else offline.restore_to_data_directory
+    is_remote = options.to_endpoint or configured_postgres_url(options)
+    work = offline.restore_to_etcd if is_remote else offline.restore_to_data_directory
     try:
         with progress_bar("restoring", in_bytes=True) as draw:
             if (file := options.from_etcd) is not None:

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.cli.server.start import load_settings
 from decube.cli.snapshots.directories import select_target
+from decube.cli.snapshots.postgres import configured_postgres_url
 from decube.cli.terminal.errors import report
 from decube.config.load import load
 from decube.keyring import row as rows
@@ -236,7 +237,8 @@ def _find_key_files(options: OfflineOptions) -> list[Path]:
         named = [settings.orchestrator.secret_key_file, settings.jobs.secret_key_file]
         named.append(settings.cluster.secret_file)
     files = [expand_home(Path(name)) for name in named if name]
-    prepared = () if options.to_endpoint else select_target(options).key_files
+    is_remote = options.to_endpoint or configured_postgres_url(options)
+    prepared = () if is_remote else select_target(options).key_files
     return [*filter(_is_readable, files), *(prepared or _find_old_key_files(options))]
 
 

@@ -21,11 +21,12 @@ class StoreSettings(Section, frozen=True, kw_only=True):
     """The store of all objects."""
 
     backend: Annotated[
-        Literal["embedded", "auto", "cluster", "etcd", "tikv"],
+        Literal["embedded", "auto", "cluster", "etcd", "postgres", "tikv"],
         Meta(
             description="`embedded`: the engine in this process. `auto`: that engine until three "
             "servers have joined, then an etcd cluster on them. `cluster`: an etcd cluster that "
             "DeCube runs on the machines of `node.peer_addresses`. `etcd`: an existing cluster. "
+            "`postgres`: the PostgreSQL database of `store.url`. "
             "`tikv`: an existing TiKV cluster (experimental)."
         ),
     ] = "embedded"
@@ -52,6 +53,13 @@ class StoreSettings(Section, frozen=True, kw_only=True):
             parsers.read_endpoint,
         ),
     ] = ()
+    url: Annotated[
+        str,
+        secret_setting(
+            "Connection URL of the backend `postgres`, with its TLS parameters: "
+            "postgres://USER:PASSWORD@HOST:5432/DATABASE?sslmode=verify-full."
+        ),
+    ] = ""
     ca_file: Annotated[str, path_setting("CA certificates (PEM) that verify https endpoints.")] = ""
     cert_file: Annotated[str, path_setting("Client certificate (PEM) for the endpoints.")] = ""
     key_file: Annotated[str, path_setting("Private key (PEM) of `store.cert_file`.")] = ""
@@ -71,3 +79,8 @@ class StoreSettings(Section, frozen=True, kw_only=True):
             description="Shared stores: time after a leader's failure until another server leads."
         ),
     ] = parse_duration("10s")
+
+    @property
+    def has_front_end(self) -> bool:
+        """Whether each server serves etcd's API on a shared store that does not have it."""
+        return self.backend in ("postgres", "tikv")

@@ -1,1 +1,1 @@
-"""Opens the store of each `store.backend`: embedded, etcd, cluster and tikv."""
+"""Opens the store of each `store.backend`: embedded, etcd, cluster, postgres and tikv."""

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from decube.daemon.maintenance.tasks.store_alarms import StoreErrors
     from decube.daemon.metrics import Statistics
     from decube.daemon.node_state import NodeState
+    from decube.etcd_clusters.pki.certificates import MemberTls
     from decube.serving.part import Task
     from decube.snapshots.dependencies import Restore
     from decube.store.embedded import EmbeddedStore
@@ -41,12 +42,12 @@ class Backend(NamedTuple):
     `store` is for the application: on a standby it forwards writes to the primary. `own` is the
     server's local copy. For an external etcd, `exposure` returns a warning about data that access
     control cannot protect. The other fields are for an embedded store; `logs` and `secrets` also
-    for TiKV.
+    for PostgreSQL and TiKV.
     """
 
     store: MaintainedStore
     own: MaintainedStore
-    # The store if it is an etcd, which can be restored without this server.
+    # The store if it is an etcd or PostgreSQL, which can be restored without this server.
     etcd: RemoteStore | None
     exposure: Callable[[], Awaitable[str]] | None = None
     statistics: Statistics | None = None
@@ -92,18 +93,13 @@ async def open_backend(
         await reject_partial_restore(remote)
         resources.push_async_callback(listeners.drain)
         return Backend(remote, remote, etcd=remote, exposure=lambda: exposure_warning(remote))
+    if settings.store.has_front_end:
+        return await open_with_front_end(directory, listeners, node, resources)
     from decube.daemon.backends.core_logs import CoreLogRelay  # noqa: PLC0415 - not on the etcd backend
     from decube.daemon.health.checks import StoreHealth  # noqa: PLC0415
 
     logs = CoreLogRelay(settings.logging.level)
     resources.callback(logs.close)
-    if settings.store.backend == "tikv":
-        from decube.access.server_secrets import ServerSecrets  # noqa: PLC0415 - not on etcd
-        from decube.daemon.backends.tikv import open_tikv  # noqa: PLC0415 - only this backend
-
-        tikv = await open_tikv(node, listeners, resources)
-        resources.push_async_callback(listeners.drain)
-        return Backend(tikv, tikv, etcd=None, logs=logs, secrets=ServerSecrets(tikv, tikv.txn))
     reject_missing_store(settings, directory.path)
     embedded = await open_embedded(settings, directory.path)
     resources.push_async_callback(embedded.close)
@@ -133,6 +129,40 @@ async def open_backend(
         secrets=secrets,
         requires_users=lambda: embedded.peer_auth_token() is not None,
     )
+
+
+async def open_with_front_end(  # noqa: PLR0913 - the last two are of an installed server
+    directory: DataDirectory,
+    listeners: Listeners,
+    node: NodeState,
+    resources: AsyncExitStack,
+    *,
+    derived: MemberTls | None = None,
+    expects_data: bool = False,
+) -> Backend:
+    """Open PostgreSQL or TiKV, and the etcd port with the `derived` certificates.
+
+    With `expects_data`, an unused database is rejected.
+    """
+    from decube.access.server_secrets import ServerSecrets  # noqa: PLC0415 - not on other backends
+    from decube.daemon.backends.core_logs import CoreLogRelay  # noqa: PLC0415
+    from decube.daemon.backends.front_end import open_front_end  # noqa: PLC0415
+
+    logs = CoreLogRelay(node.settings.logging.level)
+    resources.callback(logs.close)
+    store = await open_front_end(node, listeners, resources, derived)
+    backend = Backend(store, store, etcd=None, logs=logs, secrets=ServerSecrets(store, store.txn))
+    if node.settings.store.backend == "postgres":
+        import_structlog()
+        from decube.daemon.backends.postgres import PostgresMonitor  # noqa: PLC0415
+        from decube.serving.part import Task  # noqa: PLC0415 - after structlog
+
+        node.health = monitor = PostgresMonitor(store, directory.path)
+        await monitor.check_start(expects_data=expects_data)
+        resources.push_async_callback(monitor.poll)
+        backend = backend._replace(etcd=store, tasks=(Task("postgres", monitor.run),))
+    resources.push_async_callback(listeners.drain)
+    return backend
 
 
 async def _renew_server_secrets(store: EmbeddedStore, data_directory: Path) -> ServerSecrets:

@@ -4,6 +4,7 @@
     embedded_stage   the first server waits until two others are up
     conversion       its stopped store becomes the data of an etcd member
     cluster_stage    any server with an etcd member: waits for the cluster, and follows the list
+    postgres_stage   an installed server on PostgreSQL, which only follows the list
     removal          `decube cluster remove`
     registry         the list of servers and the cluster secret, in the store and in files
     member           the settings and options of a server's etcd member

@@ -41,16 +41,20 @@ def cluster_size(servers: int, current: int = 0) -> int:
 def resolve_settings(settings: Settings, state: ServerState) -> Settings:
     """Return the settings with the server's identity, and its backend instead of `auto`."""
     node = replace(settings.node, id=state.own.name, advertise_host=state.own.host)
-    if state.backend == "cluster":
+    backend = "postgres" if settings.store.backend == "postgres" else state.backend
+    if backend != "embedded" and node.listen_address.is_loopback:
+        # The other servers are its clients. It accepts only their certificates.
+        node = replace(node, listen_address=Address(ALL_INTERFACES, node.listen_address.port))
+    if backend == "cluster":
         servers = dict.fromkeys((*state.server_list.servers, state.own))
-        listen = node.listen_address
-        node = replace(
-            node,
-            peer_addresses=tuple(map(peer_address, servers)),
-            # The other servers are its clients. It accepts only their certificates.
-            listen_address=Address(ALL_INTERFACES, listen.port) if listen.is_loopback else listen,
-        )
-    return replace(settings, node=node, store=replace(settings.store, backend=state.backend))
+        node = replace(node, peer_addresses=tuple(map(peer_address, servers)))
+    return replace(settings, node=node, store=replace(settings.store, backend=backend))
+
+
+def with_peer_secrets(settings: Settings, state: ServerState) -> Settings:
+    """Return the settings from which the certificates between the servers derive."""
+    secrets = {"secret": state.peer_secret, "previous_secret": state.other_peer_secret}
+    return replace(settings, cluster=replace(settings.cluster, **secrets))
 
 
 def plan_own_member(settings: Settings, state: ServerState, directory: Path) -> MemberPlan:
@@ -62,11 +66,8 @@ def plan_own_member(settings: Settings, state: ServerState, directory: Path) -> 
     from decube.daemon.backends.local_member import LocalMember  # noqa: PLC0415
 
     settings = resolve_settings(settings, replace(state, backend="cluster"))
-    cluster = replace(
-        settings.cluster, secret=state.peer_secret, previous_secret=state.other_peer_secret
-    )
     local = LocalMember(peer_address(state.own), state.own.name)
-    plan = plan_member(replace(settings, cluster=cluster), local, directory)
+    plan = plan_member(with_peer_secrets(settings, state), local, directory)
     member = plan.options.member
     # The second and third member catch up together, so that there are never two voters for long.
     tuning = replace(member.tuning, flags={"max-learners": "2"})

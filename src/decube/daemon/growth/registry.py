@@ -66,7 +66,7 @@ class ServerRegistry:
         """Set by the stage. Its arguments are the name, and whether it is a dry run."""
         self._directory = directory
         self.must_restart = False
-        """Whether the state has other peer secrets than the running etcd member."""
+        """Whether the state has other peer secrets than the running etcd port."""
         self._encryption = Encryption(_peer_secrets(state), "decube.servers")
 
     @property
@@ -100,7 +100,7 @@ class ServerRegistry:
         return not self.must_restart and by_phase.get(rotation.phase, True)
 
     async def use_peer_secrets_of(self, rotation: Rotation) -> None:
-        """Take the next step of a rotation. With an etcd member, the server then restarts."""
+        """Take the next step of a rotation. With a shared store, the server then restarts."""
         if self.must_restart:
             return
         current, other = self.state.peer_secret, self.state.other_peer_secret
@@ -113,7 +113,7 @@ class ServerRegistry:
         else:
             self.save(other_peer_secret="")
         self._encryption.use(_peer_secrets(self.state))
-        self.must_restart = self.state.backend == "cluster"
+        self.must_restart = self.state.backend != "embedded"
 
     def save(self, **fields: object) -> None:
         """Change fields of the state in `servers.json`. Raises `Denied`."""
@@ -137,7 +137,8 @@ class ServerRegistry:
         await self.synchronize(lambda current: _add_server(current, server))
         await self.share_secrets()
         secrets = self._read_secrets().confirmed
-        return ServerGrant(self.state.server_list, waits_for, secrets, self.state.peer_secret)
+        grant = ServerGrant(self.state.server_list, waits_for, secrets, self.state.peer_secret)
+        return grant._replace(backend="postgres") if self.state.backend == "postgres" else grant
 
     async def remove(self, name: str, *, dry_run: bool) -> bool:
         """Remove a server and its member; return whether it was listed. Raises `Conflict`."""
@@ -148,6 +149,8 @@ class ServerRegistry:
         return True
 
     async def _reason_to_wait(self, server: Server, listed: ServerList) -> str:
+        if self.state.backend == "postgres":
+            return ""
         count = len(listed.servers)
         if self.state.backend == "embedded" and count < MEMBERS_MIN:
             return "" if server == self.state.own else THIRD_NEEDED
@@ -170,7 +173,8 @@ class ServerRegistry:
         merged = await self._update_encrypted(_LIST_KEY, ServerList, merge)
         if merged.generation >= self.state.server_list.generation:
             self.save(server_list=merged)
-        await self._share_size(None)
+        if self.state.backend != "postgres":
+            await self._share_size(None)
         self.save(previous_hosts=())
 
     async def _share_size(self, planned: int | None) -> int:

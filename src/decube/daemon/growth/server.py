@@ -2,6 +2,7 @@
 
 The rest of the server sees only the backend `embedded` or `cluster`. To change the stage, the
 process executes itself again: it keeps its pid, so this works with and without a service manager.
+An installed server on PostgreSQL has the same list of servers, and only one stage.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from decube.daemon.growth.registry import ServerRegistry
 from decube.daemon.node_state import advertised_address
 from decube.daemon.process import ping_watchdog, watchdog_interval_s
 from decube.installation.server_list import prepare_first_server, read_server_state
+from decube.kit.errors import Invalid
 from decube.kit.imports import import_structlog
 from decube.kit.net.addresses import Address
 from decube.kit.net.local_addresses import is_own_host
@@ -46,6 +48,12 @@ class GrowingServer:
     def __init__(self, loaded: LoadedSettings, directory: Path) -> None:
         """Read or create the state in a locked data directory. Raises `DecubeError`."""
         state = _load_state(loaded, directory)
+        if state.backend == "postgres" and loaded.settings.store.backend == "auto":
+            raise Invalid(
+                "store.backend is auto, but the data of this server is in PostgreSQL",
+                field="store.backend",
+                hint="set it to postgres, or see `decube manual postgresql#move-an-installation`",
+            )
         self.loaded = dataclasses.replace(loaded, settings=resolve_settings(loaded.settings, state))
         self.must_restart = False
         self.stopping = asyncio.Event()
@@ -77,7 +85,7 @@ class GrowingServer:
 
     @property
     def _is_embedded(self) -> bool:
-        return self._registry.state.backend == "embedded"
+        return self.loaded.settings.store.backend == "embedded"
 
     async def open_backend(
         self,
@@ -91,7 +99,13 @@ class GrowingServer:
         from decube.daemon.growth import conversion  # noqa: PLC0415 - after structlog
         from decube.serving.part import Task  # noqa: PLC0415
 
-        if self._is_embedded:
+        if node.settings.store.backend == "postgres":
+            from decube.daemon.growth.postgres_stage import PostgresStage  # noqa: PLC0415
+
+            stage = PostgresStage(self._registry, node)
+            backend = await stage.open_backend(directory, listeners, resources)
+            tasks = [*backend.tasks, Task("growth", partial(self._run_stage, stage.run))]
+        elif self._is_embedded:
             from decube.daemon.growth.embedded_stage import EmbeddedStage  # noqa: PLC0415
 
             await conversion.discard_conversion(self._directory)
@@ -139,4 +153,5 @@ def _load_state(loaded: LoadedSettings, directory: Path) -> ServerState:
     if not host and state and not Address(state.own.host, 0).is_loopback:
         host = state.own.host if is_own_host(state.own.host) else ""
     host = host or advertised_address(settings.orchestrator.address, "").host
-    return prepare_first_server(directory, name, host)
+    uses_postgres = settings.store.backend == "postgres"
+    return prepare_first_server(directory, name, host, uses_postgres=uses_postgres)

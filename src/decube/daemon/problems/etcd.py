@@ -1,4 +1,4 @@
-"""The problems of an external etcd: it serves no reads, or it has lost writes.
+"""The problems of an external etcd or PostgreSQL: it serves no reads, or it has lost writes.
 
 A loss is no reason for `/health`, because the server works, and probes would take all servers out.
 """
@@ -10,6 +10,7 @@ from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from decube.config.store_addresses import store_addresses
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Denied, Unavailable
 from decube.model.problems import Problem
@@ -33,6 +34,10 @@ _REJECTED: Final = (
     "does not accept the user of this server",
     "check store.username and store.password, and the user's roles with `etcdctl user get`",
 )
+_POSTGRES_OUTAGE: Final = (
+    "is unreachable or overloaded, or has gone back in time",
+    "this server's log has the cause; see `decube manual postgresql#failures`",
+)
 _EMPTIED_STEP: Final = (
     "restore a backup from before that time: "
     "see `decube manual backup#etcd-was-emptied-or-restored`;"
@@ -48,9 +53,12 @@ async def find_etcd_problems(node: NodeState, etcd: Store, timeline: EtcdTimelin
     """Return an outage of etcd, and a loss of its data within the last day."""
     problem = partial(Problem, kind="Server", resource="nodeinfo", name=node.node_info().node_id)
     subject = f"etcd at {', '.join(node.settings.store.endpoints)}"
+    is_postgres = node.settings.store.backend == "postgres"
+    if is_postgres:
+        subject = f"PostgreSQL at {', '.join(map(str, store_addresses(node.settings))) or 'socket'}"
     problems = []
     if outage := await _find_outage(etcd):
-        cause, next_step = outage
+        cause, next_step = _POSTGRES_OUTAGE if is_postgres else outage
         problems.append(
             problem(
                 severity="error",

@@ -77,7 +77,7 @@ def server_problem_sources(
             is_local=True,
         ),
     ]
-    if node.settings.store.backend == "etcd" and timeline is not None:
+    if node.settings.store.backend in ("etcd", "postgres") and timeline is not None:
         find = partial(find_etcd_problems, node, store, timeline)
         sources.append(
             ProblemSource(name="store", find=find, permission=_PERMISSION, is_local=True)

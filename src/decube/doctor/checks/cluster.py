@@ -95,7 +95,7 @@ def check_store(target: Target) -> Iterator[Result]:
         yield from ok_unless(map(result_of, problems), fine)
     if target.api is None:
         return
-    if target.settings is not None and target.settings.store.backend == "etcd":
+    if target.settings is not None and target.settings.store.backend in ("etcd", "postgres"):
         yield from check_external_etcd(target.api.client())
     if (replication := target.api.replication()).role != "none":
         problems = find_replication_problems(replication, target.api.info()["node_id"])

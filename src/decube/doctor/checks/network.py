@@ -23,6 +23,7 @@ from decube.agent.network.overlaps import read_host_subnets
 from decube.agent.network.pod_network import find_disabled_required_sysctls
 from decube.client.responses import failure_reason
 from decube.config.clusters import GOSSIP_PORT_OFFSET, PEER_PORT
+from decube.config.store_addresses import store_addresses
 from decube.containers.containerd_paths import locate_containerd
 from decube.doctor.findings import Check, Result, join_names, ok_unless
 from decube.installation.checks import check_networks
@@ -84,6 +85,20 @@ def _needed_ports(target: Target) -> dict[Address, str]:
         peers = target.settings.node.peer_addresses
         ports = dict.fromkeys(peers, "peers") | ports
         ports |= {_address_of(url): "store" for url in target.settings.store.endpoints}
+        if target.settings.store.backend == "postgres":
+            ports |= _ports_with_postgres(target, target.settings)
+    return ports
+
+
+def _ports_with_postgres(target: Target, settings: Settings) -> dict[Address, str]:
+    """Return the database, unless some of its hosts may be down, and the servers' etcd ports."""
+    hosts = list(store_addresses(settings))
+    ports = dict.fromkeys(hosts if len(hosts) == 1 else (), "PostgreSQL")
+    with suppress(DecubeError):
+        for url in target.api.other_servers().values() if target.api else ():
+            ports[Address(_address_of(url).host, settings.node.listen_address.port)] = (
+                "etcd clients"
+            )
     return ports
 
 

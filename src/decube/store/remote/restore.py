@@ -88,7 +88,7 @@ async def reject_partial_restore(store: RemoteStore) -> None:
     if (await store.range(RangeRequest(range=_POSITION, serializable=True))).kvs:
         raise Conflict(
             "the store has only a part of a snapshot",
-            hint="complete `decube snapshots restore --to-endpoint` by running it again; to use "
+            hint="complete `decube snapshots restore` by running it again; to use "
             f"the store as it is, delete its key {PROGRESS_KEY.decode()}",
         )
 

@@ -1,4 +1,4 @@
-"""The etcd port of a store whose data is in a TiKV cluster.
+"""The etcd port of a store whose data is in PostgreSQL or in a TiKV cluster.
 
 The port is Rust (`crates/front-end`). Programs use it like any etcd, and this server through
 `decube.store.remote`. Only clients with the server secret can access DeCube's own keys.
@@ -7,8 +7,9 @@ The port is Rust (`crates/front-end`). Programs use it like any etcd, and this s
 from __future__ import annotations
 
 import asyncio
+import secrets
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -22,14 +23,23 @@ if TYPE_CHECKING:
     from decube.store.remote.options import Metadata
 
 
-class TikvOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """The options of a TiKV client. Without `endpoints` the data is in memory, for tests.
+_SECRET_BYTES: Final = 32
 
-    `endpoints` are the placement drivers. The PEM files are for connections to all servers of the
-    cluster. `secret` is used if the store is new; later servers adopt the stored one. A server
-    takes over when the current writer has sent no heartbeat for `takeover_s`.
+
+def _new_secret() -> bytes:
+    return secrets.token_hex(_SECRET_BYTES).encode()
+
+
+class FrontEndOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """Where the data is. Without `postgres_url` and `endpoints` it is in memory, for tests.
+
+    `endpoints` are the placement drivers of TiKV, and the PEM files are for all its
+    servers. `secret` and `first_revision` are used if the store is new; later servers adopt the
+    stored ones. A server takes over when the current writer has sent no heartbeat for
+    `takeover_s`.
     """
 
+    postgres_url: str | None = None
     endpoints: tuple[str, ...] = ()
     ca_file: Path | None = None
     cert_file: Path | None = None
@@ -37,23 +47,24 @@ class TikvOptions(msgspec.Struct, frozen=True, kw_only=True):
     timeout_s: float = 5.0
     takeover_s: float = 4.0
     txn_operations_max: int = 128
-    secret: bytes
+    secret: bytes = msgspec.field(default_factory=_new_secret)
+    first_revision: int = 1
 
 
-class TikvPort(EtcdListener):
-    """The etcd listener in front of TiKV. When it stops, another server can take over at once."""
+class FrontEndPort(EtcdListener):
+    """The etcd listener of a shared store. When it stops, another server can take over at once."""
 
     def __init__(self, native: _native.FrontEnd) -> None:
         super().__init__(native)
         self._secret = native.secret().decode()
 
     @classmethod
-    async def open(cls, options: TikvOptions, listener: EtcdListenerOptions) -> TikvPort:
+    async def open(cls, options: FrontEndOptions, listener: EtcdListenerOptions) -> FrontEndPort:
         """Connect to the cluster and serve the port.
 
         Raises `Unavailable` (`reason` `unreachable`: the cluster; `address_in_use`), `Denied` if
-        the address cannot be used, and `Invalid` for unusable certificates or a cluster with
-        another API version.
+        the address cannot be used, and `Invalid` for unusable certificates, a cluster with
+        another API version, or a database that rejects the user or has gone back in time.
         """
         try:
             native = await asyncio.to_thread(_native.FrontEnd.open, options, listener)

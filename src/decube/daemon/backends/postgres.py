@@ -1,0 +1,97 @@
+"""Follows the database of the backend `postgres`: its health, and how far the store has come.
+
+The core notices a rollback only while it runs. So the server records the store's revision in its
+data directory, and does not start on an earlier one, or on an unused database in its place.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from decube.kit.clock import SystemClock
+from decube.kit.errors import DecubeError
+from decube.kit.exit_codes import ExitCode, StartFailure
+from decube.kit.files import replace_file
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from decube.store.protocol import Store
+
+POSITION_FILE: Final = "postgres-position.json"
+_INTERVAL_S: Final = 2.0
+_RESPONSE_S_MAX: Final = 5.0
+_UNUSED_REVISION: Final = 1
+_CLOCK: Final = SystemClock()
+
+
+class _Position(msgspec.Struct, frozen=True):
+    cluster_id: int = 0
+    revision: int = _UNUSED_REVISION
+
+
+class PostgresMonitor:
+    """The result of the last probe of the store. `run` polls, so health checks never wait."""
+
+    def __init__(self, store: Store, directory: Path) -> None:
+        self._store = store
+        self._file = directory / POSITION_FILE
+        self._recorded = _Position()
+        self._failure = ""
+        self._is_full = False
+
+    def stopped(self) -> str:
+        """Return why the store cannot be read, or ""."""
+        return self._failure
+
+    def alarm(self) -> str:
+        """Return `NOSPACE` if an operator has raised that alarm, or ""."""
+        return "NOSPACE" if self._is_full else ""
+
+    async def check_start(self, *, expects_data: bool) -> None:
+        """Raise `StartFailure` if the database lacks what this server has seen."""
+        with suppress(OSError, msgspec.DecodeError):
+            self._recorded = msgspec.json.decode(self._file.read_bytes(), type=_Position)
+        status, recorded = await self._store.status(), self._recorded
+        if status.cluster_id == recorded.cluster_id and status.revision < recorded.revision:
+            raise StartFailure(
+                f"PostgreSQL has gone back in time: the store is at revision {status.revision}, "
+                f"but this server has seen {recorded.revision}",
+                ExitCode.STORE_MISSING,
+                hint="see `decube manual postgresql#the-database-went-back-in-time`",
+            )
+        has_had_data = expects_data or recorded.revision > _UNUSED_REVISION
+        if has_had_data and status.revision == _UNUSED_REVISION:
+            otherwise = (
+                "" if expects_data else f"; to start with an empty store, delete {self._file}"
+            )
+            raise StartFailure(
+                "the database of store.url is empty, but this server has had a store",
+                ExitCode.STORE_MISSING,
+                hint="correct store.url, or restore a snapshot into that database: see "
+                f"`decube manual postgresql#snapshots-and-migration`{otherwise}",
+            )
+
+    async def run(self) -> None:
+        """Probe the store until cancelled."""
+        while True:
+            await self.poll()
+            await _CLOCK.sleep(_INTERVAL_S)
+
+    async def poll(self) -> None:
+        """Probe the store once, and record its position."""
+        try:
+            async with asyncio.timeout(_RESPONSE_S_MAX):
+                status = await self._store.status()
+        except (TimeoutError, DecubeError):
+            self._failure = "PostgreSQL cannot be used: the log of this server has the cause"
+            return
+        self._failure, self._is_full = "", status.is_full
+        if (position := _Position(status.cluster_id, status.revision)) != self._recorded:
+            with suppress(OSError):  # A server with a full disk continues.
+                await asyncio.to_thread(replace_file, self._file, msgspec.json.encode(position))
+                self._recorded = position

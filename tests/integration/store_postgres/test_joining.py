@@ -1,0 +1,130 @@
+"""Servers with the settings of an installation join each other on PostgreSQL."""
+
+from __future__ import annotations
+
+import json
+import sys
+from contextlib import ExitStack, contextmanager
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.etcd_clusters.growing_cluster import WAIT_S_MAX, growing_cluster
+from tests.support.store.postgres import quick_postgres
+from tests.support.waiting import wait_until
+from tools.postgres import PASSWORD
+
+from decube.installation.server_list import read_server_state
+from decube.kit.exit_codes import ExitCode
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+    from tests.support.etcd_clusters.growing_cluster import GrowingCluster, GrowingServer
+
+pytestmark = pytest.mark.timeout(900)
+
+
+def use_new_database(cluster: GrowingCluster, resources: ExitStack) -> None:
+    postgres = quick_postgres()
+    postgres.host = cluster.test_host
+    store = json.dumps({"backend": "postgres", "url": resources.enter_context(postgres).url})
+    config = cluster.first.config
+    config.write_text(config.read_text().replace("{backend: auto}", store))
+
+
+@contextmanager
+def two_servers(directory: Path) -> Iterator[GrowingCluster]:
+    with (
+        ExitStack() as resources,
+        growing_cluster(directory, lambda new: use_new_database(new, resources)) as cluster,
+    ):
+        cluster.write(cluster.first)
+        second = cluster.add_machine()
+        second.command.insert(0, sys.executable)  # It executes its command line again.
+        assert not cluster.join(second).waits_for
+        second.start()
+        second.wait_for_health()
+        yield cluster
+
+
+def check_writes(cluster: GrowingCluster, *servers: GrowingServer) -> None:
+    for server in servers:
+        cluster.wait_until_writable(server)
+    for server in servers:
+        assert cluster.written.items() <= server.config_maps().items()
+
+
+def test_a_second_server_serves_at_once_and_outlives_the_first(tmp_path: Path) -> None:
+    with two_servers(tmp_path) as cluster:
+        first, second = cluster.servers
+        check_writes(cluster, first, second)
+        assert second.run("kv", "put", "colour", "blue")[0] == 0
+        assert "blue" in first.run("kv", "get", "colour")[1]
+
+        first.cut_power()
+        check_writes(cluster, second)
+        with second.network.entered():
+            code, output = second.run("nodes", "retire", first.name, "--yes")
+        assert code == 0, output
+        assert "credentials of store.url" in output
+        first.start()
+        assert first.running.wait(WAIT_S_MAX) == 2
+        assert "m1 is no longer a server" in first.last_output()
+        check_writes(cluster, second)
+        assert not [log for log in tmp_path.glob("*/log") if PASSWORD in log.read_text()]
+
+
+@pytest.mark.slow
+def test_two_servers_replace_their_secrets(tmp_path: Path) -> None:
+    def peer_secrets() -> set[tuple[str, str]]:
+        states = (read_server_state(server.data) for server in cluster.servers)
+        return {(state.peer_secret, state.other_peer_secret) for state in states if state}
+
+    def is_done() -> bool:
+        code, output = cluster.first.run("keyring", "status", "-o", "json")
+        return not code and {key["phase"] for key in json.loads(output)["keys"]} <= {"done", ""}
+
+    with two_servers(tmp_path) as cluster:
+        old = peer_secrets()
+        with cluster.load():
+            code, output = cluster.first.run(
+                "keyring", "rotate", "etcd-ca", "cluster-secret", "--no-wait"
+            )
+            assert code == 0, output
+            wait_until(lambda: peer_secrets().isdisjoint(old), "the rotation has begun", 300)
+            wait_until(is_done, "it has ended", 600)
+        ((_, other),) = peer_secrets()
+        assert not other
+        check_writes(cluster, *cluster.servers)
+        assert len({server.run("cluster-secret", "show")[1] for server in cluster.servers}) == 1
+
+
+@pytest.mark.slow
+def test_an_embedded_server_moves_only_to_a_database_with_its_data(tmp_path: Path) -> None:
+    with ExitStack() as resources, growing_cluster(tmp_path) as cluster:
+        first = cluster.first
+        cluster.write(first)
+        assert first.run("snapshots", "create")[0] == 0
+        first.stop()
+        embedded = first.config.read_text()
+        use_new_database(cluster, resources)
+        first.start()
+        assert first.running.wait(WAIT_S_MAX) == ExitCode.STORE_MISSING
+        first.kill()
+
+        secret = first.data / "cluster-secret.key"
+        options = ("--from", first.data, "--config", first.config, "--secret-file", secret)
+        code, output = first.run("snapshots", "restore", *map(str, options))
+        assert code == 0, output
+        assert "warning: the etcd is at revision" not in output
+        first.start()
+        first.wait_for_health()
+        assert first.backend == "postgres"
+        assert all(int(first.config_maps()[name]) > 10**9 for name in cluster.written)
+
+        first.stop()
+        first.config.write_text(embedded)
+        first.start()
+        assert first.running.wait(WAIT_S_MAX) == 2
+        assert "the data of this server is in PostgreSQL" in first.last_output()
