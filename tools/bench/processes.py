@@ -162,21 +162,21 @@ def decube(directory: Path, *, ready: str = "etcd", **settings: str) -> Iterator
 
 
 @contextmanager
-def kine(directory: Path) -> Iterator[Server]:
-    """Run kine on an empty SQLite database, which syncs every commit."""
+def kine(directory: Path, url: str = "") -> Iterator[Server]:
+    """Run kine on the database of `url`, or on an empty SQLite one, which syncs every commit."""
     if not KINE.exists():
         raise FileNotFoundError("kine is not built, see tools/peers/kine")
     port, metrics = free_port(), free_port()
     database = _empty(directory) / "kine.db"
+    endpoint = url or f"sqlite://{database}{KINE_OPTIONS}"
     command = [
         str(KINE),
         f"--listen-address=tcp://127.0.0.1:{port}",
-        f"--endpoint=sqlite://{database}{KINE_OPTIONS}",
+        f"--endpoint={endpoint}",
         f"--metrics-bind-address=127.0.0.1:{metrics}",
     ]
-    url = f"http://127.0.0.1:{metrics}/metrics"
-    process = ServerProcess(command, url, directory / "kine.log")
-    with running("kine, sqlite", process, {"etcd": port}) as server:
+    process = ServerProcess(command, f"http://127.0.0.1:{metrics}/metrics", directory / "kine.log")
+    with running("kine" if url else "kine, sqlite", process, {"etcd": port}) as server:
         yield server
 
 
