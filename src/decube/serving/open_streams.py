@@ -7,6 +7,8 @@ a round costs one authentication for each credential, however many watches it ha
                             ->  another result:  authorize each of its streams again
                             ->  the same result: authorize only the new ones
 
+A round has room for 1,000 nodes. In a larger cluster they take turns, and other users do not wait.
+
 A server that cannot check permissions does not learn of revocations either. Its streams survive a
 short interruption, and then end as well.
 """
@@ -14,7 +16,9 @@ short interruption, and then end as well.
 from __future__ import annotations
 
 import asyncio
+import math
 from dataclasses import dataclass, field
+from itertools import count
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import structlog
@@ -29,6 +33,8 @@ if TYPE_CHECKING:
 INTERVAL_S: Final = 0.5
 """Together with the propagation of a change to all servers, less than a second."""
 UNCHECKED_S_MAX: Final = 5.0
+_NODES_PER_ROUND: Final = 1000
+"""Checking 5,000 in each round took a third of an idle server's time."""
 _WORKERS_MAX: Final = 16
 """Authentications can wait: a standby asks its primary, and a cache miss reads the store."""
 _CHECKS_PER_YIELD: Final = 200
@@ -46,6 +52,7 @@ class Permit(NamedTuple):
     credential: Hashable
     authenticate: Callable[[], Awaitable[object]]
     authorize: Callable[[], None] = lambda: None
+    is_of_node: bool = False
 
 
 Revocation = asyncio.Future[DecubeError]
@@ -56,6 +63,8 @@ Revocation = asyncio.Future[DecubeError]
 class _CredentialStreams:
     """The open streams of one credential. `due` has those that await reauthorization."""
 
+    node_number: int | None = None
+    """If the credential is a node's, this decides its turn."""
     permits: dict[Revocation, Permit] = field(default_factory=dict)
     due: dict[Revocation, float] = field(default_factory=dict)
     version: object = None
@@ -70,13 +79,15 @@ class OpenStreams:
         self._groups: dict[Hashable, _CredentialStreams] = {}
         self._has_streams = asyncio.Event()
         self._checks = 0
+        self._node_numbers = count()
 
     def add(self, permit: Permit) -> Revocation:
         """Keep reauthorizing a stream until the returned future is done. Cancel it at the end."""
         revocation: Revocation = asyncio.get_running_loop().create_future()
         group = self._groups.get(permit.credential)
         if group is None:
-            group = self._groups[permit.credential] = _CredentialStreams()
+            number = next(self._node_numbers) if permit.is_of_node else None
+            group = self._groups[permit.credential] = _CredentialStreams(number)
         group.permits[revocation] = permit
         group.due[revocation] = self._clock.monotonic_s()
         revocation.add_done_callback(lambda _: self._remove_stream(permit.credential, revocation))
@@ -95,12 +106,22 @@ class OpenStreams:
     async def run(self) -> None:
         """Reauthorize all streams at each interval. A slow check does not delay the next round."""
         async with asyncio.TaskGroup() as tasks:
-            while True:
+            for round_number in count():
                 await self._has_streams.wait()
                 await self._clock.sleep(INTERVAL_S)
-                groups = iter(list(self._groups.values()))
+                groups = iter(self._groups_of_round(round_number))
                 for _ in range(min(len(self._groups), _WORKERS_MAX)):
                     tasks.create_task(self._revalidate_all_streams(groups), name="open-streams")
+
+    def _groups_of_round(self, round_number: int) -> list[_CredentialStreams]:
+        groups = self._groups.values()
+        nodes = sum(group.node_number is not None for group in groups)
+        turns = max(1, math.ceil(nodes / _NODES_PER_ROUND))
+        return [
+            group
+            for group in groups
+            if group.node_number is None or (group.node_number - round_number) % turns == 0
+        ]
 
     async def _revalidate_all_streams(self, groups: Iterator[_CredentialStreams]) -> None:
         for group in groups:

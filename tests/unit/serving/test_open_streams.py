@@ -35,7 +35,8 @@ class Listener:
             self._check(user)
             return self.version
 
-        return self.streams.add(Permit(user, authenticate, lambda: self._check(resource)))
+        permit = Permit(user, authenticate, lambda: self._check(resource), user.startswith("node"))
+        return self.streams.add(permit)
 
     def _check(self, name: str) -> None:
         self.calls[name] += 1
@@ -64,6 +65,16 @@ async def test_idle_streams_cost_one_check_for_each_credential(listener: Listene
     await listener.run_rounds(3)
     assert listener.calls == {"ada": 3, "pods": 1000}
     assert not any(revocation.done() for revocation in revocations)
+
+
+@pytest.mark.parametrize(("nodes", "checks"), [(1000, 3), (3000, 1)])
+async def test_only_many_nodes_take_turns(listener: Listener, nodes: int, checks: int) -> None:
+    names = [f"node-{number}" for number in range(nodes)]
+    for name in ("ada", *names):
+        listener.open(name)
+    await listener.run_rounds(3)
+    assert {listener.calls[name] for name in names} == {checks}
+    assert listener.calls["ada"] == 3
 
 
 async def test_only_the_streams_that_lost_access_end(listener: Listener) -> None:

@@ -112,7 +112,9 @@ class ApiServerAccessControl:
             if request.reauthorize_parts is not None:
                 request.reauthorize_parts()
 
-        return Permit((credential, session_of(scope), user), reauthenticate, reauthorize)
+        key = credential, session_of(scope), user
+        is_of_node = request.impersonator is None and bool(node_name_of_user(user))
+        return Permit(key, reauthenticate, reauthorize, is_of_node)
 
     async def _authenticate_credential(self, credential: RequestCredentials | None) -> User:
         """Return the user that a credential identifies. Raises `Unauthenticated`."""
