@@ -33,7 +33,7 @@ from decube.kube.kinds import CONFIG_MAPS, EVENTS, NODES, PODS, SERVICES
 from decube.kube.metadata import name_of
 from decube.kube.networks import RESERVED_ADDRESSES_PATH
 from decube.kube.nodes import ready_condition_status
-from tools.bench.figures import MET, MISSED, Bench, Section, amount, table
+from tools.bench.figures import MET, MISSED, Bench, Section, Sizes, amount, table
 from tools.bench.planes import Plane
 from tools.bench.replayed_agent import ReplayedAgent, Totals, node_object
 
@@ -76,8 +76,14 @@ def measure(bench: Bench) -> Section:
         measure_size(bench.directory / f"agents-{size}", size, pods_per_node)
         for size in (nodes // 10, nodes)
     )
+    return section_of(nodes, small, large)
+
+
+def section_of(nodes: int, small: dict[str, float], large: dict[str, float]) -> Section:
+    """Return the table. Only a run of the full size is compared with the targets."""
+    is_full = nodes >= Sizes.nodes and large["pods"] >= Sizes.pods
     rows = (
-        [name, amount(small[name]), amount(value), _verdict(name, value)]
+        [name, amount(small[name]), amount(value), _verdict(name, value) if is_full else ""]
         for name, value in large.items()
     )
     head = ["agents", amount(nodes // 10), amount(nodes), "target"]
@@ -138,6 +144,7 @@ class Fleet:
     async def measure(self, nodes: int, pods_per_node: int) -> dict[str, float]:
         """Fill the cluster, and return all figures."""
         counts = self._totals.counts
+        asyncio.get_running_loop().set_exception_handler(_ignore_broken_connection)
         try:
             await self._create_nodes(nodes)
             await self._open_streams()
@@ -193,6 +200,7 @@ class Fleet:
         agents: dict[int, ReplayedAgent] = {}
         await for_each_concurrently(range(nodes), create_agent)
         self._agents = [agents[number] for number in range(nodes)]
+        await for_each_concurrently(self._agents, ReplayedAgent.fetch_reserved_addresses)
 
     async def _open_streams(self) -> None:
         """Start the first agent alone: the others resume with its digests."""
@@ -320,6 +328,12 @@ class Fleet:
         nodes, _ = await self._admin.list(NODES, {})
         lost |= {name_of(node) for node in nodes if ready_condition_status(node) != "True"}
         self._record("nodes that were marked as lost", len(lost))
+
+
+def _ignore_broken_connection(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    """Keep uvloop from logging thousands of them. Their requests count as failed."""
+    if context["message"] != "Fatal error on SSL protocol":
+        loop.default_exception_handler(context)
 
 
 def _pod(app: str, number: int, node: str) -> dict[str, Any]:

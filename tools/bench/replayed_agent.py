@@ -133,7 +133,7 @@ class ReplayedAgent:
         """Return each periodic request besides the heartbeat, with its interval in seconds."""
         reports = {
             self._report_usage: stretch_interval_s(10, self._spread_s),
-            self._fetch_reserved_addresses: stretch_interval_s(10, self._spread_s),
+            self.fetch_reserved_addresses: stretch_interval_s(10, self._spread_s),
             self._report_history: 60,
             self._report_status: 300,
         }
@@ -188,7 +188,8 @@ class ReplayedAgent:
         node = {"name": self.name, "windowSeconds": 10, "pods": pods, **usage}
         await self.api.call("POST", NODE_REPORTS.path(), {"nodes": [node]})
 
-    async def _fetch_reserved_addresses(self) -> None:
+    async def fetch_reserved_addresses(self) -> None:
+        """Ask for the set, which the server sends only if it has changed."""
         path = f"{RESERVED_ADDRESSES_PATH}?version={self._reserved_version}"
         response = await self.api.send(Request("GET", path))
         if is_success(response.status):
