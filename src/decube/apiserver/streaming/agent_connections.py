@@ -68,6 +68,7 @@ class AgentConnection:
         self._received = take_over_connection(scope)
         self._send = send
         self._buffer = b""
+        self._last_bytes = b""
         self._is_framed = False
         self._frame_bytes_left = 0
         self.is_incomplete = False
@@ -77,7 +78,7 @@ class AgentConnection:
     async def read_response_headers(self) -> ResponseStatusAndHeaders:
         """Read the status and headers. Raises `StatusError` if the agent disconnects first."""
         while b"\n" not in self._buffer:
-            chunk = await self._received.get()
+            chunk = await self._receive()
             if not chunk:
                 raise _agent_unreachable_error("the agent of the node has closed the stream")
             self._buffer += chunk
@@ -111,7 +112,12 @@ class AgentConnection:
         if self._buffer:
             buffered, self._buffer = self._buffer, b""
             return buffered
-        return await self._received.get()
+        return await self._receive()
+
+    async def _receive(self) -> bytes:
+        if not (data := await self._received.get()):
+            data, self._last_bytes = self._last_bytes, b""
+        return data
 
     async def write(self, data: bytes) -> None:
         """Send bytes to the agent."""
@@ -120,6 +126,11 @@ class AgentConnection:
     def close(self) -> None:
         """Close the connection to the node agent, which ends the agent's HTTP request."""
         self.closed.set()
+
+    def close_after_agent(self) -> None:
+        """Close a connection that the agent has closed. What it has sent stays readable."""
+        self._last_bytes = self._received.get_nowait()
+        self.close()
 
 
 class AgentConnectionBroker:
@@ -186,7 +197,7 @@ class AgentConnectionBroker:
             await send({"type": _BODY, "body": b""})
             return
         link = AgentConnection(scope, send)
-        on_disconnect(scope, link.close)
+        on_disconnect(scope, link.close_after_agent)
         headers = [(b"connection", b"Upgrade"), (b"upgrade", b"decube")]
         await send({"type": _START, "status": _SWITCHING, "headers": headers})
         if not pending.done():

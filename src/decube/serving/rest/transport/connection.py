@@ -29,6 +29,10 @@ class ReceivedBytes(Protocol):
         """Return the next bytes, and b"" at their end."""
         ...
 
+    def get_nowait(self) -> bytes:
+        """Return the bytes that have arrived, if any. `abort_connection` discards them."""
+        ...
+
 
 def abort_connection(scope: Scope) -> None:
     """Close the connection within a response, so that the client sees it is incomplete.

@@ -146,6 +146,10 @@ class Exchange:
             await self._wait_for_change()
         return received
 
+    def get_nowait(self) -> bytes:
+        """Return the bytes after a 101 that have arrived, if any."""
+        return self._read()[0]
+
     def allow_pause(self, seconds: int) -> None:
         """Let the client stop reading for this time beyond the timeout. Precedes the response."""
         self._native.allow_pause(seconds)
