@@ -146,6 +146,8 @@ test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/metrics-s
 	TEST_EFFORT=20 cargo test --workspace --release --locked -- --include-ignored
 	TEST_EFFORT=20 TEST_COLD_START=1 $(BIN)/pytest -m "slow or effort" --timeout 7200
 
+test-slow: tools/peers/bin/operators tools/peers/bin/pebble
+
 # A store with faults on request, for the robustness tests.
 store-under-test:
 	cargo build $(TESTED_CRATES) --example store_under_test
@@ -437,6 +439,14 @@ tools/peers/bin/metrics-server: $(wildcard tools/peers/metrics_server/*)
 	  echo "peers: go is not installed, so the test of metrics-server will be skipped"; \
 	else cd tools/peers/metrics_server && mkdir -p ../bin && \
 	  go build -ldflags="-s -w" -o ../bin/metrics-server . && touch ../bin/metrics-server; fi
+
+# Operators that run as pods in `make test-slow`. Without inlining and debug data they compile faster.
+tools/peers/bin/operators: $(wildcard tools/peers/operators/go.* tools/peers/operators/*/*.go)
+	@if ! command -v go >/dev/null; then \
+	  echo "peers: go is not installed, so the tests of operators will be skipped"; \
+	else cd tools/peers/operators && rm -rf ../bin/operators && \
+	  CGO_ENABLED=0 go build -gcflags="all=-l -dwarf=false" -ldflags="-s -w" -o ../bin/operators.new/ tool && \
+	  mv ../bin/operators{.new,}; fi
 
 # The validation suite of container runtimes, for `make test-slow` only.
 tools/peers/bin/critest: tools/peers/critest/go.mod tools/peers/critest/go.sum

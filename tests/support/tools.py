@@ -220,6 +220,7 @@ TOOLS: Final[dict[str, Tool]] = {
     **_built(_SLOW, "sample-device-plugin", "test-driver"),
     "controller-runtime's suites": Tool(_file(_PEERS / "bin" / "controller-runtime"), _SLOW),
     **_built(_SLOW, "h2spec", "metrics-server", "prometheus"),
+    "operators": Tool(_file(_PEERS / "bin" / "operators"), _SLOW),
     "promtool": Tool(_program(_PEERS / "bin" / "promtool", "promtool"), "make promtool"),
     **_made("kubernetes", _BY_CONDA, "kubectl", "helm", "k9s", "kubelet", "kube-apiserver"),
     **_made("kubernetes", _BY_CONDA, "restic"),

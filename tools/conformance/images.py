@@ -70,10 +70,12 @@ def ensure_e2e_images() -> Path:
     return ensure_layer("e2e-images", inputs, lambda store: _E2EImages(store).build()).resolve()
 
 
-def add_program_image(name: str, files: Mapping[str, Path], config: Mapping[str, object]) -> None:
+def add_program_image(
+    name: str, files: Mapping[str, Path], config: Mapping[str, object], top: Entries | None = None
+) -> None:
     """Make an image of busybox and some files, with their libraries, available to all labs.
 
-    `files` maps paths in the image to files or directories of this machine.
+    `files` maps paths in the image to files or directories of this machine. `top` is a last layer.
     """
     entries: Entries = {}
     for target, source in files.items():
@@ -82,7 +84,8 @@ def add_program_image(name: str, files: Mapping[str, Path], config: Mapping[str,
             if file.stat().st_mode & 0o111:
                 entries |= shared_libraries(file)
     store = ImageStore(ADDED_IMAGES)
-    store.add_image(name, [store.add_layer(_busybox()), store.add_layer(entries)], config)
+    layers = [store.add_layer(layer) for layer in (_busybox(), entries, top) if layer]
+    store.add_image(name, layers, config)
 
 
 class _E2EImages:

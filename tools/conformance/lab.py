@@ -39,7 +39,7 @@ from tools.kubernetes_cluster import PROGRAMS
 from tools.servers import DECUBE, ROOT
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
 NODE_NAMES: Final = ("node-1", "node-2")
 # Not in 10.96.0.0/12, where pods would take the addresses for those of Services.
@@ -58,14 +58,20 @@ SERVER_SETTINGS: Final = {"orchestrator.address": _API_ADDRESS}
 
 
 class Lab:
-    """The lab with a name, whether it runs or not. `logs` outlives it."""
+    """The lab with a name, whether it runs or not. `logs` outlives it.
 
-    def __init__(self, name: str) -> None:
+    Without `has_e2e_images`, it has only the added images, and needs no build of the specs.
+    """
+
+    def __init__(
+        self, name: str, nodes: Sequence[str] = NODE_NAMES, *, has_e2e_images: bool = True
+    ) -> None:
         if not re.fullmatch(r"[a-z0-9][a-z0-9-]{0,39}", name):
             raise LabError(f"{name!r} is no name for a lab: use up to 40 letters, digits and -")
         if os.geteuid():
             raise LabError("a lab needs root, for its namespaces and cgroups")
         self.name = name
+        self._has_e2e_images = has_e2e_images
         self.logs = (ROOT / "target" / "conformance" / "logs" / name).resolve()
         self._directory = Path(tempfile.gettempdir(), f"decube-lab-{name}")
         self._data = self._directory / "control" / "data"
@@ -81,7 +87,7 @@ class Lab:
         environment = {"PATH": path, "HOME": "/var/lib/home", **NO_METADATA}
         clients = environment | {"KUBECONFIG": str(self.kubeconfig)}
         self.control = Machine(self._directory / "control", clients)
-        self.nodes = {name: Machine(self._directory / name, environment) for name in NODE_NAMES}
+        self.nodes = {name: Machine(self._directory / name, environment) for name in nodes}
 
     @property
     def is_kept(self) -> bool:
@@ -92,7 +98,7 @@ class Lab:
         """Start an empty cluster. Unless `is_kept`, its processes end with this thread."""
         if self.control.pid is not None:
             raise LabError(f"the lab {self.name} runs: stop it with `down`, or use another --name")
-        images = ensure_e2e_images()
+        images = [ensure_e2e_images()] if self._has_e2e_images else []
         self.stop()  # A process that was killed has left files and cgroups.
         shutil.rmtree(self.logs, ignore_errors=True)
         self.logs.mkdir(parents=True)
@@ -131,14 +137,14 @@ class Lab:
         settings = (f"--set={name}={value}" for name, value in SERVER_SETTINGS.items())
         self.control.start(self.logs / "server.log", *server, *settings)
 
-    def _start_control(self, images: Path, *, is_kept: bool) -> None:
+    def _start_control(self, images: Sequence[Path], *, is_kept: bool) -> None:
         control = self.control
         control.boot("control", _CONTROL_ADDRESS, is_kept=is_kept)
         # Without an address of its own, a bridge changes it whenever it gets a port.
         _ip(control, "link add switch address 02:00:00:00:00:10 up type bridge")
         _ip(control, f"address add {_CONTROL_ADDRESS}/24 dev switch")
         services = (sys.executable, "-m", "tools.conformance.services", _CONTROL_ADDRESS)
-        control.start(self.logs / "services.log", *services, images, ADDED_IMAGES, directory=ROOT)
+        control.start(self.logs / "services.log", *services, *images, ADDED_IMAGES, directory=ROOT)
         self.start_server()
 
     def _connect(self, node: Machine, address: str) -> None:
