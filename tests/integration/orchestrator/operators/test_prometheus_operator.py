@@ -75,8 +75,8 @@ def test_the_targets_of_service_monitors_are_scraped(lab: OperatorLab, expressio
 
 
 def test_a_new_rule_is_loaded_without_a_restart(lab: OperatorLab, tmp_path: Path) -> None:
-    def containers() -> str:
-        return lab.kubectl("get", "pods", *PODS, "-o=jsonpath={..containerID}")
+    def containers() -> set[str]:
+        return set(lab.kubectl("get", "pods", *PODS, "-o=jsonpath={..containerID}").split())
 
     before = containers()
     (tmp_path / "rule.yaml").write_text(RULE)
