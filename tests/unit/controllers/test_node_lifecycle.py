@@ -226,6 +226,20 @@ def test_no_node_is_lost_while_a_crowd_returns(returns_per_pass: int, first_lost
     assert now_s == first_lost_s
 
 
+def test_nodes_of_which_every_second_renewal_arrives_are_no_crowd() -> None:
+    """While another server could not forward renewals, each lost node was found 2 minutes late."""
+    names = [f"n{number}" for number in range(400)]
+    health, snapshot = NodeHealthTracker(), snapshot_of(NOW, *map(node, ["lost", *names]))
+    renewed = {"lost": 0.0}
+    for now_s in range(0, 200, 5):
+        renewed |= {name: now_s - (now_s + at) % 20 for at, name in enumerate(names)}
+        if any(
+            list(health.check_heartbeats_and_plan_updates(snapshot, now_s, renewed.__getitem__))
+        ):
+            break
+    assert now_s == 45
+
+
 def test_failed_nodes_evict_their_pods_one_after_the_other() -> None:
     def zone(name: str, size: int, failed: int) -> list[NodeHealth]:
         return [

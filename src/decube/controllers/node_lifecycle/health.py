@@ -37,8 +37,8 @@ if TYPE_CHECKING:
 
 NODE_MONITOR_GRACE_S: Final = 40.0
 _NODE_STARTUP_GRACE_S: Final = 60.0
-_LATE_S: Final = 15.0
-"""Agents renew their Lease every 10 seconds."""
+_LATE_S: Final = 25.0
+"""Agents renew their Lease every 10 seconds, and the leader may see only every second renewal."""
 _CROWD_NODES_MIN: Final = 50
 _RETURN_PAUSE_S_MAX: Final = 20.0
 """A crowd of which no node has returned for this long is not waiting for the server."""
