@@ -265,6 +265,23 @@ async def test_a_stream_has_few_copies_of_a_resource(server: Orchestrator) -> No
     assert ends == [*["SYNCED"] * 8, "ENDED"]
 
 
+async def test_further_conditions_do_not_multiply_the_views_of_an_object(
+    server: Orchestrator,
+) -> None:
+    """Each of 2,000 such watches had its own view, which decoded every change of the object."""
+    tunnel = named("configmaps", "decube-pod-network") | {"namespace": "kube-system"}
+    bundles = {"resource": "clustertrustbundles", "view": "version"}
+    carried = tunnel, bundles | {"fieldSelector": "spec.signerName=example.com/a"}
+    rejected = (
+        tunnel | {"labelSelector": "a!=1"},
+        bundles | {"fieldSelector": "metadata.name=a,metadata.name!=1"},
+        bundles | {"fieldSelector": "metadata.name!=1"},
+    )
+    async with clients(server) as (_, node), raw_stream(node, *carried, *rejected) as stream:
+        ends = [(await stream.initial_events())[-1]["type"] for _ in (*carried, *rejected)]
+    assert ends == ["SYNCED"] * len(carried) + ["ENDED"] * len(rejected)
+
+
 async def test_the_stream_opens_on_an_etcd_that_reports_no_progress(tmp_path: Path) -> None:
     """The cache of a quiet kind never reached the store's revision, so no stream opened."""
     with (

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from decube.objects.cache_storage import Entry
     from decube.registry.cache.watch_cache import WatchCache, WatchEvent
     from decube.registry.cache.watch_caches import WatchCacheManager
-    from decube.registry.storage.selection import IndexedObjectFields
+    from decube.registry.storage.selection import IndexedObjectFields, SelectionPredicate
 
 _LINGER_S: Final = 60.0
 """How long a view of all objects outlives its last stream, whose agent usually opens a new one."""
@@ -84,6 +84,12 @@ def view_type_of(spec: WatchSpec) -> ViewType:
     return view_type
 
 
+def _is_simple(selection: SelectionPredicate) -> bool:
+    """Allow one condition, and no `!=` of a field: others give the same objects many views."""
+    conditions = len(selection.fields) + len(selection.labels.requirements)
+    return conditions <= 1 and all(is_equal for _, _, is_equal in selection.fields)
+
+
 class Subscriber(Protocol):
     """A watch in the stream of an agent."""
 
@@ -107,7 +113,7 @@ class SharedView(CacheWatcher):
         selection = parse_selection_predicate(kind, spec.label_selector, spec.field_selector)
         scope = index_key_for_watcher(spec.namespace, selection)
         selected = "labels" if spec.label_selector else "fields" if spec.field_selector else "all"
-        if (scope[0] or selected) not in view_type.selections:
+        if (scope[0] or selected) not in view_type.selections or not _is_simple(selection):
             raise bad_request(f"the stream does not carry this selection of {spec.resource}")
         super().__init__(watch_cache, scope, selection, cache.revision)
         self.spec = spec
@@ -117,7 +123,7 @@ class SharedView(CacheWatcher):
         self._reduce = view_type.reduce
         self._objects = DigestSet()
         self._lines: dict[ObjectKey, bytes] = {}
-        """The `PUT` of each object, only if all agents get it: pods would double the cache."""
+        """The `PUT` of each object, if it is small or all get it: pods would double the cache."""
         self._flush_timer: asyncio.TimerHandle | None = None
         for entry in watch_cache.entries_in_scope(scope):
             if self._selects(entry):
@@ -205,7 +211,7 @@ class SharedView(CacheWatcher):
         object_hash = hash_object(key, content)
         self._objects.put(key, object_hash)
         line = StreamEvent("PUT", key, object_hash, msgspec.Raw(content)).encode()
-        if self.is_of_all_objects:
+        if self.is_of_all_objects or self.spec.view == VERSION_VIEW:
             self._lines[key] = line
         return line
 
