@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from decube.kube.metadata import ObjectKey
 
 WATCHES_MAX: Final = 2000
-KEEPALIVE_S: Final = 60.0
+KEEPALIVE_S: Final = 45.0  # Many load balancers close a connection that is idle for 60 s.
 _SPREAD_S_PER_STRETCH: Final = 8.0
 _STRETCH_MAX: Final = 3
 """Reports of usage then come every 30 seconds. They expire after 90."""
