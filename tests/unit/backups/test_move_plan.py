@@ -5,7 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from tests.support.orchestrator.devices import DRIVER, new_claim, new_object, new_request, new_slice
 
+from decube.backups.server.move_devices import DeviceState
 from decube.backups.server.move_plan import ClusterState, MovePlan, plan_move
 from decube.backups.types import MoveRequest
 from decube.kit.errors import Conflict
@@ -18,6 +20,10 @@ from decube.kube.volumes import SUPPORTS_LOCAL_VOLUMES
 
 HOSTNAME = "kubernetes.io/hostname"
 APART = {"labelSelector": {"matchLabels": {"app": "db"}}, "topologyKey": HOSTNAME}
+OF_DRIVER = {"cel": {"expression": f'device.driver == "{DRIVER}"'}}
+GPU = new_object(
+    "DeviceClass", "gpu", {"selectors": [OF_DRIVER], "extendedResourceName": "example.com/gpu"}
+)
 
 
 def node(name: str) -> Any:  # noqa: ANN401 - partial
@@ -28,7 +34,7 @@ def node(name: str) -> Any:  # noqa: ANN401 - partial
 
 def pod(on: str, *claims: str, **spec: object) -> Any:  # noqa: ANN401 - partial
     owners = [{"kind": "StatefulSet", "name": "db", "uid": "1", "controller": True}]
-    metadata = {"name": f"on-{on}", "namespace": "shop", "labels": {"app": "db"}}
+    metadata = {"name": f"on-{on}", "uid": on, "namespace": "shop", "labels": {"app": "db"}}
     volumes = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in claims]
     return {
         "metadata": {**metadata, "ownerReferences": owners},
@@ -46,8 +52,14 @@ def plan(nodes_of_claims: dict[str, str], *objects: Any, to: str = "") -> MovePl
             "spec": {**local_volume_path_and_affinity(on, name), "claimRef": {"uid": name}},
         }
     workloads = [obj for obj in objects if "template" in obj["spec"]]
-    pods = [obj for obj in objects if obj not in workloads]
-    state = ClusterState("shop", {n: node(n) for n in "abc"}, volumes, claims, pods, workloads)
+    pods = [obj for obj in objects if "containers" in obj["spec"]]
+    devices = DeviceState(
+        {"gpu": GPU},
+        [obj for obj in objects if obj.get("kind") == "ResourceSlice"],
+        [obj for obj in objects if obj.get("kind") == "ResourceClaim"],
+    )
+    nodes = {n: node(n) for n in "abc"}
+    state = ClusterState("shop", nodes, volumes, claims, pods, workloads, devices)
     return plan_move(state, MoveRequest(volume=next(iter(claims)), node=to))
 
 
@@ -89,3 +101,35 @@ def test_a_repetition_unites_a_split_group(to: str) -> None:
 def test_a_node_that_cannot_run_the_pod_is_rejected(spec: dict[str, Any], obstacle: str) -> None:
     with pytest.raises(Conflict, match=f"b {obstacle}"):
         plan({"one": "a"}, pod("a", "one", **spec), pod("b", **spec), to="b")
+
+
+def allocated(name: str, on: str, *users: str) -> Any:  # noqa: ANN401 - partial
+    """Return a claim that has the device `x` of a node, for the pods on some nodes."""
+    claim = new_claim(name, new_request())
+    term = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": [on]}]}
+    allocation = {
+        "devices": {"results": [{"driver": DRIVER, "pool": on, "device": "x"}]},
+        "nodeSelector": {"nodeSelectorTerms": [term]},
+    }
+    status = {"allocation": allocation, "reservedFor": [{"uid": user} for user in users]}
+    return {**claim, "metadata": {"name": name, "namespace": "shop"}, "status": status}
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {"resourceClaims": [{"name": "gpu", "resourceClaimName": "mine"}]},
+        {"containers": [{"resources": {"requests": {"example.com/gpu": "1"}}}]},
+    ],
+)
+def test_a_volume_goes_to_a_node_with_a_free_device_of_the_class(spec: dict[str, Any]) -> None:
+    objects = pod("a", "one", **spec), allocated("mine", "a", "a"), new_slice("c", "x")
+    assert plan({"one": "a"}, *objects, new_slice("b", "x", driver="other")).target == "c"
+    with pytest.raises(Conflict, match="c has too few free devices of the class gpu"):
+        plan({"one": "a"}, *objects, allocated("theirs", "c", "c"))
+
+
+def test_a_claim_that_another_pod_keeps_holds_the_volume_back() -> None:
+    user = pod("a", "one", resourceClaims=[{"name": "gpu", "resourceClaimName": "ours"}])
+    with pytest.raises(Conflict, match="b lacks the devices of the ResourceClaim ours"):
+        plan({"one": "a"}, user, allocated("ours", "a", "a", "stays"), new_slice("b", "x"))

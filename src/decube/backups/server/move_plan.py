@@ -10,6 +10,7 @@ import re
 from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple, cast
 
+from decube.backups.server.move_devices import DeviceCheck, DeviceState
 from decube.kit.errors import Conflict, Invalid, NotFound
 from decube.kube.local_volumes import (
     VolumeDirectoryState,
@@ -57,6 +58,7 @@ class ClusterState(NamedTuple):
     claims: Mapping[str, PersistentVolumeClaim]
     pods: Sequence[Pod]
     workloads: Sequence[Deployment | StatefulSet]
+    devices: DeviceState
 
 
 class MovePlan(NamedTuple):
@@ -181,7 +183,8 @@ def _choose_target(state: ClusterState, source: str, requested: str, pods: Seque
     if requested and requested not in state.nodes:
         raise NotFound(f"there is no node {requested}: see `decube nodes list`")
     names = [requested] if requested else sorted(state.nodes.keys() - {source})
-    obstacles = {name: next(_obstacles(state, state.nodes[name], pods), "") for name in names}
+    devices = DeviceCheck(state.devices, pods)
+    obstacles = {n: next(_obstacles(state, state.nodes[n], pods, devices), "") for n in names}
     if suitable := [name for name in names if not obstacles[name]]:
         local = filter(is_local_path_volume, state.volumes.values())
         return min(suitable, key=Counter(map(node_name_of_local_volume, local)).__getitem__)
@@ -189,7 +192,9 @@ def _choose_target(state: ClusterState, source: str, requested: str, pods: Seque
     raise Conflict(f"no node can take the volumes: {reasons or 'the cluster has no other one'}")
 
 
-def _obstacles(state: ClusterState, node: Node, pods: Sequence[Pod]) -> Iterator[str]:
+def _obstacles(
+    state: ClusterState, node: Node, pods: Sequence[Pod], devices: DeviceCheck
+) -> Iterator[str]:
     if ready_condition_status(node) != "True":
         yield "is not ready"
     if SUPPORTS_LOCAL_VOLUMES not in annotations_of(node):
@@ -205,16 +210,22 @@ def _obstacles(state: ClusterState, node: Node, pods: Sequence[Pod]) -> Iterator
             yield f"does not match the nodeSelector or node affinity of pod {name_of(pod)}"
         if any(_repels(state, pod, node, other) for other in others):
             yield f"has a pod that the anti-affinity of pod {name_of(pod)} excludes"
-    yield from _shortages(node, pods, others)
+    yield from _shortages(node, pods, others, devices)
 
 
-def _shortages(node: Node, pods: Sequence[Pod], others: Sequence[Pod]) -> Iterator[str]:
+def _shortages(
+    node: Node, pods: Sequence[Pod], others: Sequence[Pod], devices: DeviceCheck
+) -> Iterator[str]:
     needed = _requests(pods)
     used = _requests(pod for pod in others if pod["spec"].get("nodeName") == name_of(node))
     allocatable = resource_list_to_integers(parse_resources(node["status"].get("allocatable")))
-    for resource, amount in needed.items():
-        if amount and used[resource] + amount > allocatable.get(resource, 0):
+    from_classes = {}
+    for resource, amount in (+needed).items():
+        if resource in devices.classes_by_resource and not allocatable.get(resource):
+            from_classes[resource] = amount
+        elif used[resource] + amount > allocatable.get(resource, 0):
             yield f"has too little {resource} for the requests of the pods"
+    yield from devices.obstacles(node, from_classes)
 
 
 def _repels(state: ClusterState, pod: Pod, node: Node, other: Pod) -> bool:

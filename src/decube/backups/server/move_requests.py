@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec.structs import replace
 
 from decube.backups.server.catalogue import INCOMPLETE
+from decube.backups.server.move_devices import DeviceState
 from decube.backups.server.move_plan import ClusterState, plan_move
 from decube.backups.types import Backup, Move, MovedVolume
 from decube.kit.errors import Conflict, Invalid, NotFound, Unavailable
@@ -82,6 +83,11 @@ async def _read_state(api: KubernetesClient, namespace: str) -> ClusterState:
             *(await by_name(kinds.DEPLOYMENTS, namespace)).values(),
             *(await by_name(kinds.STATEFUL_SETS, namespace)).values(),
         ],
+        DeviceState(
+            await by_name(kinds.DEVICE_CLASSES),
+            (await api.list(kinds.RESOURCE_SLICES, {}))[0],
+            (await api.list(kinds.RESOURCE_CLAIMS, {}))[0],
+        ),
     )
 
 

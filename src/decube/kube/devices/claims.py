@@ -52,6 +52,13 @@ def extended_claim_name_of_pod(pod: Pod) -> str:
     return extended_claim_name(metadata["name"], metadata["uid"])
 
 
+def extended_resources_of_class(device_class: Object) -> list[str]:
+    """Return the extended resources that a DeviceClass provides."""
+    implicit = IMPLICIT_RESOURCE_PREFIX + device_class["metadata"]["name"]
+    explicit = device_class.get("spec", {}).get("extendedResourceName")
+    return [implicit, explicit] if explicit else [implicit]
+
+
 def device_requests_of(spec: Object) -> Iterator[tuple[str, Object]]:
     """Yield each exact request and subrequest of a claim's spec, with its path below `devices`."""
     for index, request in enumerate(spec.get("devices", {}).get("requests") or ()):
