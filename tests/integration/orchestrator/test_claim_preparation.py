@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
@@ -17,12 +18,12 @@ from tests.support.orchestrator.devices import DRIVER, new_claim, new_request, n
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.pb.devices import dra_pb2_grpc as stubs
 
-from decube.agent.devices import drivers, manager, plugins
+from decube.agent.devices import activation, drivers, manager, plugins
 from decube.agent.devices.activation import NodeDevices
 from decube.agent.node_state.problems import NodeProblemTracker
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
-from decube.kit.clock import SystemClock
+from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.errors import DecubeError
 from decube.kit.tasks import cancel_and_wait
 from decube.kube.kinds import NODES, RESOURCE_CLAIMS, RESOURCE_SLICES
@@ -39,13 +40,13 @@ if TYPE_CHECKING:
 class Driver(stubs.DRAPluginServicer):
     """Returns one CDI device for each of the requests `a` and `b`."""
 
-    def __init__(self, socket: Path) -> None:
-        self.socket = socket
+    def __init__(self, path: Path) -> None:
+        self.socket = path
         self.calls: list[str] = []
         self.error = ""
         self.server = grpc.server(ThreadPoolExecutor(2))
         stubs.add_DRAPluginServicer_to_server(self, self.server)
-        self.server.add_insecure_port(f"unix:{socket}")
+        self.server.add_insecure_port(f"unix:{path}")
         self.server.start()
 
     def NodePrepareResources(
@@ -285,3 +286,52 @@ async def test_the_sockets_of_a_running_kubelet_are_left_alone(node: Node) -> No
             await eventually(first.counts)
             plugin.stop()
             assert not second.counts()
+
+
+async def test_a_stopped_kubelet_keeps_its_plugins_until_its_checkpoint_is_removed(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The agent took the socket during a restart of k3s, and gave out the devices of its pods."""
+    monkeypatch.setattr(activation, "_LISTEN_RETRY_S", 0.05)
+    checkpoint = node.directory / "device-plugins/kubelet_internal_checkpoint"
+    checkpoint.parent.mkdir()
+    checkpoint.touch()
+    listens = checkpoint.with_name("kubelet.sock").exists
+    async with node.agent(has_driver=False):
+        await eventually(lambda: listens() or node.reasons())
+        assert (listens(), node.reasons()) == (False, {"KubeletHasDevices"})
+        checkpoint.unlink()
+        await eventually(lambda: listens() and not node.reasons())
+
+
+async def test_a_kubelet_that_takes_the_socket_gets_the_plugins(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(activation, "_LISTEN_RETRY_S", 0.05)
+    plugin = CardPlugin(node.directory)
+    path = plugin.directory / "kubelet.sock"
+    async with node.agent(has_driver=False) as devices:
+        await eventually(path.exists)
+        await asyncio.to_thread(plugin.start)
+        try:
+            await eventually(lambda: devices.counts() == {RESOURCE: (3, 3, 3)})
+            with socket.socket(socket.AF_UNIX) as kubelet:
+                path.unlink()
+                kubelet.bind(str(path))
+                kubelet.listen()
+                await eventually(lambda: devices.counts() == {RESOURCE: (3, 0, 3)})
+            await eventually(lambda: not (plugin.directory / "card.sock").exists())
+            plugin.stop()
+            await asyncio.to_thread(plugin.start)
+            await eventually(lambda: devices.counts() == {RESOURCE: (3, 3, 3)})
+        finally:
+            plugin.stop()
+
+
+async def test_the_registration_loop_does_not_wait_for_a_dead_plugin(node: Node) -> None:
+    """It held up the CSI drivers for ten seconds in each round. This clock ends no wait."""
+    options = Mock(data=node.directory, kubelet=node.directory)
+    devices = NodeDevices(node.api, options, node.problems, ManualClock())
+    info = PluginInfo(type="DevicePlugin", name=RESOURCE, supported_versions=["v1beta1"])
+    with pytest.raises(DecubeError):
+        await asyncio.wait_for(devices.register_plugin(info, node.directory / "dead.sock"), 8)

@@ -2,6 +2,9 @@
 
 Until then there are just two listening sockets. The code is loaded by the first connection to one
 of them, by a plugin in the registration directory, by a pod with a claim, or by a checkpoint.
+
+A kubelet on the same machine has priority for both sockets. Its checkpoint keeps the directory of
+plugins for it while it is down, because its pods still have their devices then.
 """
 
 from __future__ import annotations
@@ -16,13 +19,14 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.agent.devices.types import NODE_FILE, POD_FILE, ContainerDevices
+from decube.agent.node_state.problems import DEVICES_DEGRADED, NodeProblemType
 from decube.kit.errors import system_reason
 from decube.kit.net.unix_sockets import bind_private_socket, short_socket_path
 from decube.kit.tasks import run_all, wait_until_readable
 from decube.kube.metadata import uid_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
 
     from decube.agent.devices.manager import DeviceManager
     from decube.agent.devices.types import DeviceCounts
@@ -34,8 +38,19 @@ if TYPE_CHECKING:
     from decube.pb.csi.registration_pb2 import PluginInfo
 
 _SOCKET: Final = "kubelet.sock"
+_PLUGINS: Final = "device-plugins"
 _LISTEN_RETRY_S: Final = 10.0
+_KUBELET_CHECKPOINT: Final = "kubelet_internal_checkpoint"
+_LEFT_TO_KUBELET: Final = NodeProblemType(DEVICES_DEGRADED, "KubeletHasDevices")
 _log = structlog.get_logger("decube.agent")
+
+
+class _SocketLost(Exception):
+    """Another process has removed or replaced the file of a listening socket."""
+
+
+class _KubeletHasDevices(OSError):
+    """A kubelet does not listen at the moment, but has had device plugins."""
 
 
 class NodeDevices:
@@ -58,8 +73,13 @@ class NodeDevices:
 
     async def run(self) -> None:
         """Serve device plugins and the pod resources API, until cancelled."""
+        kubelet = self._options.kubelet
         try:
-            await run_all(self._serve_plugins(), self._serve_pod_resources(), self._sync())
+            await run_all(
+                self._keep_serving(kubelet / _PLUGINS, self._serve_plugins),
+                self._keep_serving(kubelet / "pod-resources", self._serve_pod_resources),
+                self._sync(),
+            )
         finally:
             if self._manager is not None:
                 self._manager.plugins.close()
@@ -115,31 +135,62 @@ class NodeDevices:
         await self._is_loaded.wait()
         await self._load().run(self.list_pods, self.wake_pod)
 
-    async def _serve_plugins(self) -> None:
-        directory = self._options.kubelet / "device-plugins"
-        with await self._listen(directory) as listener:
-            await wait_until_readable(listener)
-            await self._load().plugins.serve_registration(listener, directory)
+    async def _serve_plugins(self, listener: socket.socket) -> None:
+        await wait_until_readable(listener)
+        await self._load().plugins.serve_registration(listener, self._options.kubelet / _PLUGINS)
 
-    async def _serve_pod_resources(self) -> None:
-        with await self._listen(self._options.kubelet / "pod-resources") as listener:
-            await wait_until_readable(listener)
-            from decube.agent.devices import pod_resources  # noqa: PLC0415 - optional
+    async def _serve_pod_resources(self, listener: socket.socket) -> None:
+        await wait_until_readable(listener)
+        from decube.agent.devices import pod_resources  # noqa: PLC0415 - optional
 
-            await pod_resources.PodResourcesService(self._load(), self.list_pods).serve(listener)
+        await pod_resources.PodResourcesService(self._load(), self.list_pods).serve(listener)
+
+    async def _keep_serving(
+        self, directory: Path, serve: Callable[[socket.socket], Awaitable[None]]
+    ) -> None:
+        """Serve on a directory's `kubelet.sock` whenever no kubelet needs it."""
+        path = directory / _SOCKET
+        while True:
+            with await self._listen(directory) as listener, suppress(_SocketLost):
+                await run_all(serve(listener), self._raise_when_lost(path, _inode_of(path)))
+            _log.warning("the socket for devices was removed or replaced", socket=str(path))
+
+    async def _raise_when_lost(self, path: Path, inode: int | None) -> None:
+        # The listener keeps its inode in use, so no new file gets that number.
+        while inode is not None and _inode_of(path) == inode:
+            await self._clock.sleep(_LISTEN_RETRY_S)
+        raise _SocketLost
 
     async def _listen(self, directory: Path) -> socket.socket:
         """Listen on a directory's `kubelet.sock`, as soon as that is possible."""
         logged = ""
         while True:
             try:
-                return _replace_sockets(directory)
+                listener = _replace_sockets(directory)
             except OSError as error:
+                self._report_kubelet(directory, error)
                 if (reason := system_reason(error)) != logged:
                     path = str(directory / _SOCKET)
                     _log.warning("cannot listen for devices", socket=path, error=reason)
                 logged = reason
+            else:
+                self._report_kubelet(directory, None)
+                return listener
             await self._clock.sleep(_LISTEN_RETRY_S)
+
+    def _report_kubelet(self, directory: Path, error: OSError | None) -> None:
+        if isinstance(error, _KubeletHasDevices):
+            self._problems.add_condition(DEVICES_DEGRADED)
+            self._problems.report(_LEFT_TO_KUBELET, error.strerror or "")
+        elif directory.name == _PLUGINS:
+            self._problems.clear(_LEFT_TO_KUBELET)
+
+
+def _inode_of(path: Path) -> int | None:
+    try:
+        return path.stat().st_ino
+    except OSError:
+        return None
 
 
 def _has_claims(pod: Pod) -> bool:
@@ -162,6 +213,12 @@ def _replace_sockets(directory: Path) -> socket.socket:
         probe.setblocking(False)  # noqa: FBT003 - it has no keyword
         probe.connect(address)
         raise OSError(errno.EADDRINUSE, "a kubelet or another agent uses it")
+    if (checkpoint := directory / _KUBELET_CHECKPOINT).exists():
+        raise _KubeletHasDevices(
+            errno.EADDRINUSE,
+            "device plugins cannot register, because the pods of a stopped kubelet may have their "
+            f"devices: when it and its pods are gone for good, remove {checkpoint}",
+        )
     for stale in filter(Path.is_socket, directory.iterdir()):
         stale.unlink(missing_ok=True)
     listener = bind_private_socket(path)

@@ -117,19 +117,28 @@ class DevicePluginRegistry:
             try:
                 if not endpoint.parts or ".." in endpoint.parts:
                     raise Invalid(f"the endpoint must be a socket in {directory}")
-                await self.register(request.resource_name, directory / endpoint, [request.version])
+                name, versions = request.resource_name, [request.version]
+                # Some plugins register a moment before they listen.
+                await self.register(name, directory / endpoint, versions, _CONNECT_S_MAX)
             except DecubeError as error:
                 name = request.resource_name
                 _log.warning("a device plugin cannot register", resource=name, error=error.message)
                 raise
             return pb.Empty()
 
-        await serve_unary_calls(listener, {f"/{_VERSION}.Registration/Register": register})
+        try:
+            await serve_unary_calls(listener, {f"/{_VERSION}.Registration/Register": register})
+        finally:
+            self.close(directory)  # A kubelet that takes the socket gives out the same devices.
 
     async def register(
-        self, resource: str, endpoint: Path, versions: Collection[str]
+        self, resource: str, endpoint: Path, versions: Collection[str], retry_s: float = 0.0
     ) -> Callable[[], None]:
-        """Connect to a plugin, and return what disconnects it. Raises `DecubeError`."""
+        """Connect to a plugin, and return what disconnects it. Raises `DecubeError`.
+
+        It waits `retry_s` for the plugin to listen. The loop over `plugins_registry` must not
+        wait, since CSI drivers share it, and it retries by itself.
+        """
         if _VERSION not in versions:
             raise Invalid(f"the agent supports only version {_VERSION} of device plugins")
         # One invalid name would make the API server reject every status of the Node.
@@ -138,7 +147,7 @@ class DevicePluginRegistry:
             raise Invalid(f"{resource!r} is no name of an extended resource, such as a.example/gpu")
         plugin = DevicePlugin(endpoint)
         try:
-            plugin.options = await self._read_options(plugin.client)
+            plugin.options = await self._read_options(plugin.client, retry_s)
         except BaseException:
             plugin.client.close()
             raise
@@ -150,15 +159,15 @@ class DevicePluginRegistry:
         _log.info("a device plugin is registered", resource=resource)
         return lambda: self._disconnect(resource, plugin)
 
-    def close(self) -> None:
-        """Disconnect all plugins."""
+    def close(self, directory: Path | None = None) -> None:
+        """Disconnect all plugins, or those that have their sockets in a directory."""
         for resource, plugins in list(self._plugins.items()):
             for plugin in list(plugins):
-                self._disconnect(resource, plugin)
+                if directory is None or plugin.endpoint.is_relative_to(directory):
+                    self._disconnect(resource, plugin)
 
-    async def _read_options(self, client: SocketClient) -> pb.DevicePluginOptions:
-        """Make the first call. Some plugins register a moment before they listen."""
-        deadline_s = self._clock.monotonic_s() + _CONNECT_S_MAX
+    async def _read_options(self, client: SocketClient, retry_s: float) -> pb.DevicePluginOptions:
+        deadline_s = self._clock.monotonic_s() + retry_s
         while True:
             try:
                 return await client.call(pb.Empty(), pb.DevicePluginOptions, _CONNECT_S_MAX)

@@ -100,8 +100,9 @@ class NodeProblemTracker:
 
     def add_condition(self, condition: NodeConditionDefinition) -> None:
         """Report a condition that only some nodes have."""
-        self._types = (*self._types, condition)
-        self.changed.set()
+        if condition not in self._types:
+            self._types = (*self._types, condition)
+            self.changed.set()
 
     def report(self, problem: NodeProblemType, message: str) -> None:
         """Record a problem of the node, or update the problem's message."""
