@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.kube.devices.claims import extended_resources_of_class
 from decube.kube.volumes import LOCAL_PROVISIONER, NO_PROVISIONER
 from decube.transfer.cleaning import TOKEN_TYPE
 from decube.transfer.items import CLAIM, CRD, STORAGE_CLASS, VOLUME, Item, Key, Note, nested
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
 INGRESS_CLASS: Final = "IngressClass.networking.k8s.io"
 CSI_DRIVER: Final = "CSIDriver.storage.k8s.io"
 RUNTIME_CLASS: Final = "RuntimeClass.node.k8s.io"
+DEVICE_CLASS: Final = "DeviceClass.resource.k8s.io"
 _IN_TREE_VOLUMES: Final = frozenset(
     {"iscsi", "fc", "rbd", "cephfs", "glusterfs", "flexVolume", "gitRepo", "cinder", "azureDisk"}
     | {"azureFile", "awsElasticBlockStore", "gcePersistentDisk", "vsphereVolume", "portworxVolume"}
@@ -30,6 +32,15 @@ class Surroundings(NamedTuple):
     keys: Collection[Key]
     nodes: Sequence[Item]
     unread_types: Collection[str] = ()
+    device_classes: Sequence[Item] = ()
+
+    def may_offer(self, resource: str) -> bool:
+        """Return whether a node or a DeviceClass has an extended resource, or may have it."""
+        return (
+            DEVICE_CLASS in self.unread_types
+            or any(node.get("status", "allocatable", resource) for node in self.nodes)
+            or any(resource in extended_resources_of_class(c.obj) for c in self.device_classes)
+        )
 
     def lacks(self, type_name: str, name: str | None) -> bool:
         """Return whether a cluster-scoped object is certainly missing."""
@@ -126,9 +137,7 @@ def _of_pods(spec: dict[str, object], target: Surroundings) -> Iterator[str]:
         yield f"the target has no RuntimeClass {name}"
     for container in nested(spec, "containers"):
         for name in nested(container, "resources", "limits") or ():
-            if "/" in name and not any(
-                node.get("status", "allocatable", name) for node in target.nodes
-            ):
+            if "/" in name and not target.may_offer(name):
                 yield f"no node offers {name}: install its device plugin first"
     for volume in nested(spec, "volumes") or ():
         yield from _of_volume(volume)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from decube.client.kubernetes.discovery import resources_of_crd
 from decube.kit.errors import Invalid
 from decube.transfer.changes import Action, Copy, decide, is_held_after_update
-from decube.transfer.compatibility import Surroundings, find_warnings, why_not_served
+from decube.transfer.compatibility import DEVICE_CLASS, Surroundings, find_warnings, why_not_served
 from decube.transfer.holds import hold_group, release_patch
 from decube.transfer.items import CLAIM, CRD, DATA, SOURCE_HASH, Inventory, Item, Key, Note
 
@@ -94,7 +94,9 @@ def make_plan(source: Inventory, copies: Copies, target: Target, options: Option
         if _will_be_held(copy, current, action):
             held.append(copy)
     nodes = [item for item in target.items.values() if item.type == "Node"]
-    surroundings = Surroundings({*target.items, *actions}, nodes, target.unread_types)
+    arriving = (copy.manifest for copy in copies.all if copy.key in actions)
+    classes = [item for item in (*target.items.values(), *arriving) if item.type == DEVICE_CLASS]
+    surroundings = Surroundings({*target.items, *actions}, nodes, target.unread_types, classes)
     for copy in copies.all:
         if copy.key in actions:
             warnings += find_warnings(copy, surroundings)

@@ -14,7 +14,7 @@ from decube.client.kubernetes.warning_headers import parse_warnings
 from decube.kit.errors import Denied, Internal, Invalid, NotFound, TooLarge
 from decube.kit.http.messages import is_success
 from decube.transfer.changes import Copy, object_to_create
-from decube.transfer.compatibility import CSI_DRIVER, INGRESS_CLASS, RUNTIME_CLASS
+from decube.transfer.compatibility import CSI_DRIVER, DEVICE_CLASS, INGRESS_CLASS, RUNTIME_CLASS
 from decube.transfer.copies import Options, plan_copies
 from decube.transfer.items import HELD, STORAGE_CLASS, Inventory, Key, Note, merged, type_of
 from decube.transfer.plan import Plan, Target, make_plan
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ApiResource
 
 _SURROUNDINGS: Final = (
-    "Namespace", "Node", STORAGE_CLASS, INGRESS_CLASS, CSI_DRIVER, RUNTIME_CLASS,
+    "Namespace", "Node", STORAGE_CLASS, INGRESS_CLASS, CSI_DRIVER, RUNTIME_CLASS, DEVICE_CLASS,
 )  # fmt: skip
 
 

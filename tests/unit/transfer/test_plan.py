@@ -24,7 +24,7 @@ VERSIONS = {
     **dict.fromkeys(("ClusterRole", "ClusterRoleBinding"), RBAC),
     "StorageClass": "storage.k8s.io/v1",
     "ValidatingWebhookConfiguration": "admissionregistration.k8s.io/v1",
-    "ResourceClaim": "resource.k8s.io/v1",
+    **dict.fromkeys(("ResourceClaim", "DeviceClass"), "resource.k8s.io/v1"),
     "Database": "example.com/v1",
     "HelmChart": "helm.cattle.io/v1",
     "IngressRoute": "traefik.io/v1alpha1",
@@ -104,6 +104,15 @@ def test_a_copied_pod_gets_new_claims_for_devices() -> None:
     pod = item("Pod a/train", spec=POD)
     claims = item("ResourceClaim a/train-gpu-x", pod), item("ResourceClaim a/shared")
     assert names(copies_of(pod, *claims)) == ["shared", "train"]
+
+
+@pytest.mark.parametrize("name", ["example.com/gpu", "deviceclass.resource.kubernetes.io/gpu"])
+def test_a_resource_of_a_device_class_needs_no_device_plugin(name: str) -> None:
+    train = workload("Deployment a/train", containers=[{"resources": {"limits": {name: "1"}}}])
+    gpu = item("DeviceClass gpu", spec={"extendedResourceName": "example.com/gpu"})
+    existing = Target({train.kind.resource}, {gpu.key: gpu})
+    plans = plan_of(train), plan_of(train, gpu), plan_of(train, target=existing)
+    assert ["device plugin" in str(plan.warnings) for plan in plans] == [True, False, False]
 
 
 def test_generated_objects_stay_behind_with_their_dependents() -> None:
