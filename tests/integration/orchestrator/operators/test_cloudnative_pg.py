@@ -41,7 +41,7 @@ def add_images() -> None:
     add_image(f"ghcr.io/cloudnative-pg/cloudnative-pg:{VERSION}", files, {"manager": Link(manager)})
 
     # conda-forge's build finds its time zones only at the path of its installation.
-    prefix = require("psql").resolve().parents[1]
+    prefix = require("postgres").resolve().parents[1]
     paths = [prefix / "bin" / name for name in PROGRAMS]
     paths += [prefix / "share", *(prefix / "lib" / f"{name}.so" for name in PLUGINS)]
     top: Entries = {f"usr/bin/{name}": Link(f"{prefix}/bin/{name}") for name in PROGRAMS}
