@@ -106,9 +106,18 @@ def measure_size(directory: Path, nodes: int, pods_per_node: int) -> dict[str, f
         network.entered(),
         Orchestrator(directory, **SETTINGS) as server,
     ):
+        _widen_port_range(server)
         server.ready_seconds_max = WAIT_S_MAX
         server.ensure_started()
         return uvloop.run(Fleet(server).measure(nodes, pods_per_node))
+
+
+def _widen_port_range(server: Orchestrator) -> None:
+    """In the thread's own network. `connect` is very slow once half of the range is in use."""
+    settings = Path("/proc/sys/net/ipv4")
+    ports = (*server.ports.values(), server.kubernetes_address.rpartition(":")[2])
+    (settings / "ip_local_reserved_ports").write_text(",".join(map(str, ports)))
+    (settings / "ip_local_port_range").write_text("1024 65535")
 
 
 async def node_config(
