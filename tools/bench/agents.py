@@ -72,21 +72,25 @@ TARGETS: Final = {
 def measure(bench: Bench) -> Section:
     """Measure a tenth and all of the nodes, each with a new server."""
     nodes, pods_per_node = bench.sized(bench.sizes.nodes), bench.sizes.pods // bench.sizes.nodes
-    small, large = (
-        measure_size(bench.directory / f"agents-{size}", size, pods_per_node)
-        for size in (nodes // 10, nodes)
+    sizes = (nodes // 10, nodes)
+    return section_of(
+        {n: measure_size(bench.directory / f"agents-{n}", n, pods_per_node) for n in sizes}
     )
-    return section_of(nodes, small, large)
 
 
-def section_of(nodes: int, small: dict[str, float], large: dict[str, float]) -> Section:
-    """Return the table. Only a run of the full size is compared with the targets."""
-    is_full = nodes >= Sizes.nodes and large["pods"] >= Sizes.pods
+def section_of(columns: dict[int, dict[str, float]]) -> Section:
+    """Return the table for each number of agents. Only the full size has verdicts."""
+    nodes, largest = max(columns), columns[max(columns)]
+    is_full = nodes >= Sizes.nodes and largest["pods"] >= Sizes.pods
     rows = (
-        [name, amount(small[name]), amount(value), _verdict(name, value) if is_full else ""]
-        for name, value in large.items()
+        [
+            name,
+            *(amount(column[name]) for column in columns.values()),
+            _verdict(name, value) if is_full else "",
+        ]
+        for name, value in largest.items()
     )
-    head = ["agents", amount(nodes // 10), amount(nodes), "target"]
+    head = ["agents", *map(amount, columns), "target"]
     return Section("Many agents", ABOUT, lines=table(head, rows))
 
 
