@@ -86,6 +86,13 @@ class LocalServer:
         except Unimplemented:  # Jobs are disabled.
             return []
 
+    def restarts_in_turn(self) -> bool:
+        """Return whether other servers of its store must keep running while this one restarts."""
+        state = read_server_state(self.directory)
+        if state is not None and state.backend == "postgres":
+            return len(state.server_list.servers) > 1
+        return self.cluster() is not None
+
     def other_servers(self) -> dict[str, str]:
         """Return the URL of the REST API of each other server, by its name."""
         state = read_server_state(self.directory)

@@ -13,6 +13,7 @@ from tests.support.store.postgres import quick_postgres
 from tests.support.waiting import wait_until
 from tools.postgres import PASSWORD
 
+from decube.installation.local_server import LocalServer
 from decube.installation.server_list import read_server_state
 from decube.kit.exit_codes import ExitCode
 
@@ -59,6 +60,7 @@ def test_a_second_server_serves_at_once_and_outlives_the_first(tmp_path: Path) -
     with two_servers(tmp_path) as cluster:
         first, second = cluster.servers
         check_writes(cluster, first, second)
+        assert LocalServer(second.data).restarts_in_turn()
         assert second.run("kv", "put", "colour", "blue")[0] == 0
         assert "blue" in first.run("kv", "get", "colour")[1]
 
@@ -68,6 +70,7 @@ def test_a_second_server_serves_at_once_and_outlives_the_first(tmp_path: Path) -
             code, output = second.run("nodes", "retire", first.name, "--yes")
         assert code == 0, output
         assert "credentials of store.url" in output
+        assert not LocalServer(second.data).restarts_in_turn()
         first.start()
         assert first.running.wait(WAIT_S_MAX) == 2
         assert "m1 is no longer a server" in first.last_output()

@@ -142,7 +142,7 @@ def _pause_executor(context: Context) -> str:
 def _take_turn(context: Context, order: Order) -> None:
     """Take the lock that also keeps `decube upgrade` from restarting another server."""
     server = health.own_server(context)
-    if server is not None and server.cluster():
+    if server is not None and server.restarts_in_turn():
         cluster_lock.release(server, context.installation.name)
         cluster_lock.acquire(server, context.installation.name, 2 * order.work.timeout_s)
         checks.check_quorum(server)

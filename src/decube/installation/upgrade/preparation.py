@@ -231,7 +231,8 @@ def _start_upgrade(
     layout: Layout, installation: Installation, upgrade: Upgrade, *, force: bool
 ) -> None:
     server = responding_server(layout, installation)
-    if server is not None and not force and "server" not in upgrade.troubled and server.cluster():
+    is_checked = not force and "server" not in upgrade.troubled
+    if server is not None and is_checked and server.restarts_in_turn():
         cluster_lock.acquire(server, installation.name, 2 * upgrade.timeout_s)
         try:
             checks.check_quorum(server)  # Another server may have restarted since the checks.
