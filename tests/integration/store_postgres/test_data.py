@@ -13,6 +13,8 @@ from tests.support.store.backends import embedded, serving
 from tests.support.store.postgres import PostgresNode
 from tools.migration_command import Migrating
 
+from decube.kit.exit_codes import ExitCode
+
 if TYPE_CHECKING:
     from pathlib import Path
 
@@ -63,6 +65,11 @@ def test_a_snapshot_is_restored_into_an_empty_database_and_into_a_directory(
     assert "the store is not empty" in InnerCli({})(*restore, "--config", str(config)).stderr
 
     postgres.reset_database()
+    assert InnerCli({})(*restore, "--config", str(config), "--dry-run").returncode == 0
+    with PostgresNode(tmp_path, postgres.url) as old:
+        old.start()
+        assert old.running.wait(60) == ExitCode.STORE_MISSING, old.last_output()
+
     done = InnerCli({})(*restore, "--config", str(config))
     assert done.returncode == 0, done.stderr
     done = InnerCli({})(*restore, "--data-dir", str(tmp_path / "embedded" / "data"))

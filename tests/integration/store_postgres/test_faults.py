@@ -140,6 +140,22 @@ async def test_a_database_that_went_back_is_not_used_until_that_is_accepted(tmp_
             node.stop()
 
 
+@pytest.mark.slow
+def test_a_server_is_unhealthy_while_the_database_rejects_writes(
+    postgres: Postgres, tmp_path: Path
+) -> None:
+    def health() -> str:
+        done = InnerCli({"DECUBE_NODE_DATA_DIR": str(tmp_path / "data")})("health")
+        return done.stdout + done.stderr
+
+    with PostgresNode(tmp_path, postgres.url) as node:
+        node.ensure_started()
+        postgres.sql("REVOKE UPDATE ON decube.clock FROM decube")
+        wait_until(lambda: "writes fail" in health(), "it is unhealthy", 60)
+        postgres.sql("GRANT UPDATE ON decube.clock TO decube")
+        wait_until(lambda: health() == "healthy\n", "it is healthy again", 60)
+
+
 def test_a_restarted_server_rejects_an_older_database_and_an_empty_one(tmp_path: Path) -> None:
     def health() -> str:
         done = InnerCli({"DECUBE_NODE_DATA_DIR": str(tmp_path / "data")})("health")

@@ -16,6 +16,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.files import replace_file
+from decube.store.types import Delete, KeyRange, RangeRequest, Txn, has_revision
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -26,6 +27,14 @@ POSITION_FILE: Final = "postgres-position.json"
 _INTERVAL_S: Final = 2.0
 _RESPONSE_S_MAX: Final = 5.0
 _UNUSED_REVISION: Final = 1
+_COUNT_KEYS: Final = RangeRequest(range=KeyRange(b"\0", b"\0"), count_only=True)
+# It changes nothing, but needs the writer, and there is none while the database rejects writes.
+_PROBE_KEY: Final = b"/decube/write-probe"
+_EMPTY_WRITE: Final = Txn(
+    compares=(has_revision(_PROBE_KEY, _UNUSED_REVISION),), success=(Delete(KeyRange(_PROBE_KEY)),)
+)
+# Longer than a takeover, which must not make all servers unhealthy.
+_WITHOUT_WRITER_S_MAX: Final = 10.0
 _CLOCK: Final = SystemClock()
 
 
@@ -43,10 +52,11 @@ class PostgresMonitor:
         self._recorded = _Position()
         self._failure = ""
         self._is_full = False
+        self._write_failure = ""
 
     def stopped(self) -> str:
-        """Return why the store cannot be read, or ""."""
-        return self._failure
+        """Return why the store cannot be read or written, or ""."""
+        return self._failure or self._write_failure
 
     def alarm(self) -> str:
         """Return `NOSPACE` if an operator has raised that alarm, or ""."""
@@ -65,7 +75,9 @@ class PostgresMonitor:
                 hint="see `decube manual postgresql#the-database-went-back-in-time`",
             )
         has_had_data = expects_data or recorded.revision > _UNUSED_REVISION
-        if has_had_data and status.revision == _UNUSED_REVISION:
+        is_other_store = status.cluster_id != recorded.cluster_id
+        # Not by the revision: a dry run or a rejected restore has raised it, but written no key.
+        if has_had_data and is_other_store and not (await self._store.range(_COUNT_KEYS)).count:
             otherwise = (
                 "" if expects_data else f"; to start with an empty store, delete {self._file}"
             )
@@ -78,9 +90,25 @@ class PostgresMonitor:
 
     async def run(self) -> None:
         """Probe the store until cancelled."""
+        written_s = _CLOCK.monotonic_s()
         while True:
             await self.poll()
+            if await self._reaches_writer():
+                written_s, self._write_failure = _CLOCK.monotonic_s(), ""
+            elif _CLOCK.monotonic_s() - written_s > _WITHOUT_WRITER_S_MAX:
+                self._write_failure = (
+                    "writes fail: PostgreSQL rejects them, or the etcd port of the server that "
+                    "orders them cannot be used; see the log of this server"
+                )
             await _CLOCK.sleep(_INTERVAL_S)
+
+    async def _reaches_writer(self) -> bool:
+        try:
+            async with asyncio.timeout(_RESPONSE_S_MAX):
+                await self._store.txn(_EMPTY_WRITE)
+        except (TimeoutError, DecubeError):
+            return False
+        return True
 
     async def poll(self) -> None:
         """Probe the store once, and record its position."""
