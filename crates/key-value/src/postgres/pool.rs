@@ -3,7 +3,6 @@
 use std::error::Error as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -12,10 +11,7 @@ use tokio::time::timeout;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 
-use super::url::{Target, address};
-
-/// Time limit of a connection to one host, with TLS and authentication.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+use super::url::{CONNECT_TIMEOUT, Target, address};
 
 pub(super) struct Pool {
     target: Arc<Target>,
@@ -88,7 +84,8 @@ async fn connect(
     let servers = target.servers.iter().enumerate().cycle();
     let servers = servers.skip(preferred.load(Ordering::Relaxed)).take(target.servers.len());
     for (index, server) in servers {
-        let limit = server.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT);
+        // Leaves time for the host's next address if one is silent, and for TLS and authentication.
+        let limit = server.get_connect_timeout().unwrap_or(&CONNECT_TIMEOUT).saturating_mul(2);
         let reason = match timeout(limit, server.connect(tls.clone())).await {
             Ok(Ok((client, connection))) => {
                 preferred.store(index, Ordering::Relaxed);

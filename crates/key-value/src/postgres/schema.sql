@@ -46,6 +46,10 @@ CREATE TABLE decube.replaced (
 ) WITH (toast_tuple_target = 8160, autovacuum_vacuum_scale_factor = 0.05);
 CREATE INDEX ON decube.replaced (replaced);
 
+-- Without a primary key, a table in a publication FOR ALL TABLES would reject updates and deletes.
+ALTER TABLE decube.clock REPLICA IDENTITY FULL;
+ALTER TABLE decube.replaced REPLICA IDENTITY FULL;
+
 CREATE FUNCTION decube.head(key bytea) RETURNS bytea
 LANGUAGE sql IMMUTABLE AS $$ SELECT substr(key, 1, 2000) $$;
 

@@ -3,6 +3,7 @@
 use std::error::Error as _;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use decube_tls::{PemKeyPair, ServerCheck, UnusablePem, postgres_config};
 use percent_encoding::percent_decode_str;
@@ -11,6 +12,9 @@ use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 const DEFAULT_PORT: u16 = 5432;
+
+/// Time limit of a TCP connection to one address, unless the URL has `connect_timeout`.
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Where distributions keep the CAs of the system.
 const SYSTEM_CAS: [&str; 3] =
@@ -61,6 +65,9 @@ impl Target {
             if config.get_application_name().is_none() {
                 config.application_name("decube");
             }
+            if config.get_connect_timeout().is_none() {
+                config.connect_timeout(CONNECT_TIMEOUT);
+            }
             Ok(config)
         };
         Ok(Self { servers: hosts.split(',').map(server).collect::<Result<_, _>>()?, tls })
@@ -90,6 +97,10 @@ impl Tls {
                 "sslrootcert" => tls.ca_file = Some(value.into()),
                 "sslcert" => tls.cert_file = Some(value.into()),
                 "sslkey" => tls.key_file = Some(value.into()),
+                "ssl" if value == "true" => tls.mode = tls.mode.or(Some("require".to_owned())),
+                // These ask for what happens anyway.
+                "gssencmode" if value == "disable" => {}
+                "target_session_attrs" if value == "primary" => {}
                 _ => others.push(parameter),
             }
         }
@@ -165,6 +176,13 @@ mod tests {
         }
         let socket = Target::parse("postgres:///data?host=/run/postgresql").expect("valid");
         assert!(socket.servers.iter().map(address).eq(["/run/postgresql/.s.PGSQL.5432"]));
+    }
+
+    #[test]
+    fn parameters_that_only_libpq_knows_are_accepted() {
+        let url = "postgres://host/data?ssl=true&gssencmode=disable&target_session_attrs=primary";
+        let Target { servers, .. } = Target::parse(url).expect("valid");
+        assert!(servers.iter().map(Config::get_ssl_mode).eq([SslMode::Require]));
     }
 
     #[test]
