@@ -41,12 +41,14 @@ async def test_a_rejected_login_names_the_cause_but_not_the_password(postgres: P
 
 
 async def test_a_publication_of_all_tables_does_not_stop_writes(postgres: Postgres) -> None:
-    async with on_postgres(postgres.url) as store:
+    async with on_postgres(postgres.url) as port, remote(port.address) as store:
         postgres.sql("CREATE PUBLICATION everything FOR ALL TABLES")
-        for value in (b"1", b"2"):
-            await store.put(b"key", value)
-        postgres.sql("DELETE FROM decube.replaced")  # as the writer does after a minute
-    assert postgres.sql("SELECT count(*) FROM pg_publication_tables").strip() == "4"
+        try:
+            scene = Scene(store, "", b"published/")
+            assert await scene.put("key") < await scene.put("key")
+            postgres.sql("DELETE FROM decube.replaced")  # as the writer does after a minute
+        finally:
+            postgres.sql("DROP PUBLICATION everything")
 
 
 async def test_a_user_needs_only_its_own_schema(postgres: Postgres) -> None:
