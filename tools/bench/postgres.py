@@ -7,7 +7,7 @@ import time
 from typing import TYPE_CHECKING, Final
 
 from tools.bench import processes
-from tools.bench.figures import Bench, Row, Section, amount, median, table, verdict
+from tools.bench.figures import Bench, Row, Section, amount, table, verdict
 from tools.bench.kubernetes import PHASES
 from tools.bench.programs import FailedError, held, kubeload, kubeload_command, sample
 from tools.postgres import Postgres
@@ -16,15 +16,13 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
     from pathlib import Path
 
-    from tools.bench.figures import Sample
     from tools.bench.processes import Server
 
 ABOUT: Final = """\
 Kubernetes' load, as above, with {objects:,} objects, on `store.backend: postgres` and on kine.
 Both use one PostgreSQL {version} on the same machine, with its default durability and a new
-database for each round (rounds: {rounds}). Autovacuum looks every 5 seconds, so that the planner
-has statistics. The CPU times do not include PostgreSQL's. The load average at the start was
-{load:.1f}."""
+database for each, once. Autovacuum looks every 5 seconds, so that the planner has statistics.
+The CPU times do not include PostgreSQL's. The load average at the start was {load:.1f}."""
 ABOUT_TABLES: Final = """\
 {rate} puts of 512 bytes per second on {keys:,} keys, with a history of {retention}, and with
 PostgreSQL's default settings. Sizes include indexes and the space of dead rows. Growth compares the
@@ -42,22 +40,21 @@ _SIZES: Final = (
 
 
 def measure(bench: Bench) -> Section:
-    """Measure both in turn. The sizes are smaller than for etcd, or kine would need an hour."""
-    load, objects = os.getloadavg()[0], bench.sized(20_000)
-    runs: dict[str, list[dict[str, Sample]]] = {"decube": [], "kine": []}
+    """Measure both once. The sizes are smaller than for etcd, because kine's lists are slow."""
+    load, objects = os.getloadavg()[0], bench.sized(10_000)
+    found = {}
     with Postgres(origin=None, is_standby=False, parent=bench.directory, **_SETTINGS) as postgres:
         version = postgres.sql("SHOW server_version")
-        for _ in range(bench.rounds):
-            for name, found in runs.items():
-                with _start(postgres, name, bench.directory / name) as server:
-                    done = kubeload(server, "transactions", objects=objects, lists=bench.sized(300))
-                found.append({phase: sample(result) for phase, result in done.items()})
-                for phase, got in found[-1].items():
-                    print(f"  {phase}, {name}: {got}", flush=True)
-    about = ABOUT.format(objects=objects, version=version, rounds=bench.rounds, load=load)
+        for name in ("decube", "kine"):
+            with _start(postgres, name, bench.directory / name) as server:
+                done = kubeload(server, "transactions", objects=objects, lists=bench.sized(300))
+            found[name] = {phase: sample(result) for phase, result in done.items()}
+            for phase, got in found[name].items():
+                print(f"  {phase}, {name}: {got}", flush=True)
+    about = ABOUT.format(objects=objects, version=version, load=load)
     section = Section("A store in PostgreSQL", about)
     for phase, name, *_ in PHASES:
-        peer, own = (median([run[phase] for run in runs[server]]) for server in ("kine", "decube"))
+        peer, own = found["kine"][phase], found["decube"][phase]
         section.rows.append(Row(name, "kine", peer, own, RATE_TARGET))
     return section
 
