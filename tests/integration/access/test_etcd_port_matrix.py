@@ -90,6 +90,7 @@ PREFIXES: Final = {
     "trigger-deliveries": "guarded",
     "trigger-revocations": "guarded",
     "triggers": "guarded",
+    "write-probe": "guarded",
 }
 """What follows `/decube/`. A prefix that the port does not know is guarded."""
 

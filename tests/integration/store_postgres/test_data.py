@@ -58,6 +58,7 @@ def test_a_snapshot_is_restored_into_an_empty_database_and_into_a_directory(
         assert cli_of(old)("pods", "create", "web").returncode == 0
         assert cli_of(old)("snapshots", "create").returncode == 0
         revision = revision_of(old)
+        old.stop()  # It then records its position, which it otherwise does every 2 seconds.
     (config := tmp_path / "config.yaml").write_text(
         json.dumps({"store": {"backend": "postgres", "url": postgres.url}})
     )
