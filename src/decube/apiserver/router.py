@@ -420,7 +420,7 @@ class Router:
         node, rest = authorize_agent_path(user, request)
         if (request.method, rest) == ("POST", "watches"):
             return await self._watch_streams.handle(user, node, request)
-        return await self._pod_streams.handle_request_from_node_agent(user, request)
+        return self._pod_streams.handle_request_from_node_agent(request.method, node, rest)
 
     async def _route_inspection_request(
         self, request: ApiRequest

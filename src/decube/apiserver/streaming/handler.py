@@ -145,22 +145,21 @@ class PodStreamHandler:
             )
             raise StatusError("ServiceUnavailable", message, causes=[{"reason": SIMULATED_NODE}])
 
-    async def handle_request_from_node_agent(
-        self, user: User, request: ApiRequest
+    def handle_request_from_node_agent(
+        self, method: str, node: str, rest: str
     ) -> ChunkedResponse | HijackedResponse:
-        """Serve a request from the agent of a node. Raises `StatusError`.
+        """Serve a request that `authorize_agent_path` has admitted. Raises `StatusError`.
 
         GET  NODE/tasks              a stream of requests to connect back, as for `exec` or logs
         POST NODE/links/ID           the connection that the agent opens for one such request
         GET  NODE/policy-addresses   the pod IPs that its NetworkPolicies select
         """
-        node, rest = authorize_agent_path(user, request)
-        if (request.method, rest) == ("GET", "tasks"):
+        if (method, rest) == ("GET", "tasks"):
             return ChunkedResponse(self._links.stream_dial_back_requests(node), is_endless=True)
-        if (request.method, rest) == ("GET", "policy-addresses"):
+        if (method, rest) == ("GET", "policy-addresses"):
             return ChunkedResponse(self._addresses.stream_peer_ip_updates(node), is_endless=True)
         kind, _, link_id = rest.partition("/")
-        if (request.method, kind) == ("POST", "links"):
+        if (method, kind) == ("POST", "links"):
             return HijackedResponse(partial(self._links.accept_dial_back_connection, link_id))
         raise path_not_found_error()
 
