@@ -9,12 +9,11 @@ from decube.api.problems.rest import ProblemRoutes
 from decube.api.problems.service import Problems
 from decube.kit.clock import SystemClock
 from decube.serving.part import Part
+from decube.serving.problem_source import ProblemSource
 from decube.serving.rest.routing import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
-
-    from decube.serving.problem_source import ProblemSource
 
 
 class ProblemsPart(Part):
@@ -26,7 +25,9 @@ class ProblemsPart(Part):
         """`own` are the sources of the server itself, whose problems come first."""
         sources = [*own, *(source for part in parts for source in part.problem_sources())]
         # That guard makes the server store built-in roles, but a migration needs an empty store.
-        needs_roles = any(getattr(source, "needs_roles", False) for source in sources)
+        needs_roles = any(
+            isinstance(source, ProblemSource) and source.needs_roles for source in sources
+        )
         always_on = AlwaysOnGuard(guard) if needs_roles else None
         self._service = Problems(sources, guard, SystemClock(), always_on)
 
