@@ -43,7 +43,7 @@ def write(agent: Agent, name: str, script: str) -> None:
 def test_static_pods(cluster: Cluster, agent: Agent, containerd: Containerd) -> None:
     write(agent, "web", "echo first")
     cluster.wait_for_ready_pods("web-one")
-    assert cluster.logs("web-one") == "first\n"
+    wait_until(lambda: cluster.logs("web-one") == "first\n", "the container has written")
     (before,) = containerd.pods()
     uid = cluster.pod("web-one")["metadata"]["uid"]
     cluster.kubectl("delete", "pod", "web-one", "--wait=false")
