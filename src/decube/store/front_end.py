@@ -17,6 +17,7 @@ from decube import _native
 from decube.model.reserved_keys import SECRET_HEADER
 from decube.store.embedded import EtcdListener
 from decube.store.embedded.errors import translate
+from decube.store.postgres_hints import hint_for_postgres_error
 
 if TYPE_CHECKING:
     from decube.store.embedded import EtcdListenerOptions
@@ -69,7 +70,10 @@ class FrontEndPort(EtcdListener):
         try:
             native = await asyncio.to_thread(_native.FrontEnd.open, options, listener)
         except _native.StoreError as error:
-            raise translate(error) from None
+            failure = translate(error)
+            if options.postgres_url and (hint := hint_for_postgres_error(failure.message)):
+                failure.details = {"hint": hint, **failure.details}
+            raise failure from None
         return cls(native)
 
     async def identify(self) -> Metadata:

@@ -24,12 +24,12 @@ if TYPE_CHECKING:
 
 
 async def failure(url: str) -> str:
-    """Return why a store does not open, or ""."""
+    """Return why a store does not open and what to do, or ""."""
     try:
         async with on_postgres(url):
             return ""
     except DecubeError as error:
-        return error.message
+        return f"{error.message}; {error.details.get('hint', '')}"
 
 
 async def test_a_rejected_login_names_the_cause_but_not_the_password(postgres: Postgres) -> None:
@@ -38,6 +38,27 @@ async def test_a_rejected_login_names_the_cause_but_not_the_password(postgres: P
             pass
     assert "hunter2" not in raised.value.message
     assert 'database "decube2" does not exist' in await failure(f"{postgres.url}2")
+
+
+async def test_usual_mistakes_have_a_next_step(postgres: Postgres) -> None:
+    postgres.sql("CREATE DATABASE decube_closed")
+    postgres.sql("REVOKE CONNECT ON DATABASE decube_closed FROM public")
+    for url, step in {
+        postgres.url.replace(PASSWORD, "hunter2"): "correct the user and the password",
+        postgres.url.replace(f":{PASSWORD}@", "@"): "PGPASSWORD and ~/.pgpass are not read",
+        f"{postgres.url}2": "create the user and the database",
+        f"{postgres.url}_closed": "GRANT CONNECT",
+        "postgres://127.0.0.1:port/decube": "correct store.url, like",
+    }.items():
+        assert step in await failure(url)
+
+
+def test_a_failed_start_has_the_next_step_for_its_cause(postgres: Postgres, tmp_path: Path) -> None:
+    """It said to check that PostgreSQL runs."""
+    with PostgresNode(tmp_path, postgres.url.replace(f":{PASSWORD}@", "@")) as node:
+        node.start()
+        assert node.running.wait(60) != 0, node.last_output()
+        assert "write the user and the password into store.url" in node.last_output()
 
 
 async def test_a_publication_of_all_tables_does_not_stop_writes(postgres: Postgres) -> None:
@@ -127,15 +148,15 @@ async def test_each_sslmode_verifies_what_it_does_in_libpq() -> None:
         url, named = server.url, server.url.replace("127.0.0.1", "localhost")
         for given, cause in {
             url: "",
-            f"{url}?sslmode=disable": "no encryption",
+            f"{url}?sslmode=disable": "no encryption; allow this machine",
             f"{url}?sslmode=require&channel_binding=require": "",
             f"{url}?sslmode=require&sslrootcert={other}.crt": "invalid peer certificate",
             f"{url}?sslmode=verify-ca&sslrootcert={ca}.crt": "",
             f"{url}?sslmode=verify-ca&sslrootcert={other}.crt": "invalid peer certificate",
             f"{url}?sslmode=verify-ca&sslrootcert={ca}.absent": "cannot read sslrootcert",
-            f"{url}?sslmode=verify-full&sslrootcert={ca}.crt": "not valid for name",
+            f"{url}?sslmode=verify-full&sslrootcert={ca}.crt": "use a name of the certificate",
             f"{named}?sslmode=verify-full&sslrootcert={ca}.crt": "",
-            f"{named}?sslmode=verify-full": "invalid peer certificate",
+            f"{named}?sslmode=verify-full": "its CA with sslrootcert=FILE",
             f"{url}_cert": "requires a valid client certificate",
             f"{url}_cert?sslcert={client}.crt&sslkey={client}.key": "",
         }.items():

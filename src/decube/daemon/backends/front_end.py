@@ -104,7 +104,8 @@ async def _open_etcd_port(
         if error.details.get("reason") != "unreachable":
             raise
         if is_postgres:
-            hint = "check that PostgreSQL runs and that store.url is correct"
+            general = "check that PostgreSQL runs and that store.url is correct"
+            hint = str(error.details.get("hint", general))
             raise StartFailure(error.message, ExitCode.STORE_UNREACHABLE, hint=hint) from error
         raise StartFailure(
             f"{error.message}; its placement drivers are {', '.join(config.endpoints)}",
