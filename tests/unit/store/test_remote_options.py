@@ -33,6 +33,20 @@ def test_an_invalid_endpoint_is_rejected(text: str) -> None:
     assert rejected.value.field == "endpoints"
 
 
+@pytest.mark.parametrize(
+    ("text", "complaint"),
+    [
+        ("postgres://me:hunter2@db/decube", "not a URL of PostgreSQL"),
+        ("postgresql://db/decube?password=hunter2", "not a URL of PostgreSQL"),
+        ("https://root:hunter2@etcd:2379", "contains a user"),
+    ],
+)
+def test_a_password_in_an_endpoint_is_not_quoted(text: str, complaint: str) -> None:
+    with pytest.raises(Invalid, match=complaint) as rejected:
+        Endpoint.parse(text)
+    assert "hunter2" not in f"{rejected.value.message} {rejected.value.details}"
+
+
 def test_missing_endpoints_and_a_certificate_without_a_key_are_rejected() -> None:
     with pytest.raises(Invalid):
         RemoteOptions(endpoints=())

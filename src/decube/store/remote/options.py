@@ -52,12 +52,21 @@ class Endpoint(msgspec.Struct, frozen=True):
     @classmethod
     def parse(cls, text: str) -> Endpoint:
         """Read `host:port`, `http://host:port` or `https://host:port`."""
+        if text.startswith(("postgres://", "postgresql://")):
+            raise Invalid(
+                "an endpoint is the host:port of an etcd port, not a URL of PostgreSQL",
+                field="endpoints",
+                hint="use the etcd port of a server with that store.url, or restore a snapshot "
+                "with --config: see `decube manual postgresql#snapshots-and-migration`",
+            )
+        if "@" in text:  # It is not quoted, because it can contain a password.
+            raise Invalid("an endpoint contains a user: write only host:port", field="endpoints")
         parts = urlsplit(text if "://" in text else f"http://{text}")
         try:
             port = parts.port
         except ValueError:
             port = None
-        extra = parts.path.strip("/") or parts.query or parts.fragment or parts.username
+        extra = parts.path.strip("/") or parts.query or parts.fragment
         if parts.scheme not in {"http", "https"} or not parts.hostname or port is None or extra:
             raise Invalid(
                 f"endpoint {text!r} is not [http://|https://]host:port", field="endpoints"
