@@ -55,7 +55,8 @@ class LoadedSettings:
         }
         ineffective = []
         for key in keys().values():
-            if self.origins[key.path] == DEFAULT:
+            # The option also empties the directories of the embedded store, whatever the backend.
+            if self.origins[key.path] in (DEFAULT, "--data-dir"):
                 continue
             if key.path in by_others:
                 ineffective.append(replace(key, no_effect=by_others[key.path]))

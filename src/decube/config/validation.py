@@ -93,7 +93,12 @@ def _validate_store(settings: Settings, origin_of: Callable[[str], str]) -> Iter
     if bool(store.cert_file) != bool(store.key_file):
         yield "store.cert_file and store.key_file go together: set both or none"
     if bool(store.username) != bool(store.password):
-        yield "store.username and store.password go together: set both or none"
+        yield (
+            "store.username and store.password do not apply to the backend postgres: write the "
+            "user and the password into store.url"
+            if store.backend == "postgres"
+            else "store.username and store.password go together: set both or none"
+        )
 
 
 def _validate_tikv(settings: Settings) -> Iterator[str]:
@@ -107,7 +112,13 @@ def _validate_tikv(settings: Settings) -> Iterator[str]:
 
 def _validate_postgres(settings: Settings, origin_of: Callable[[str], str]) -> Iterator[str]:
     store = settings.store
-    if not store.url.startswith(("postgres://", "postgresql://")):
+    if not store.url.isprintable() or store.url != store.url.strip():
+        # Other messages would quote a name that looks correct.
+        yield (
+            "store.url: remove the invisible character, such as a line ending, a byte order mark "
+            "or a space at an end" + origin_of("store.url")
+        )
+    elif not store.url.startswith(("postgres://", "postgresql://")):
         yield (
             "store.url: the backend postgres needs one like postgres://USER:PASSWORD@HOST/DATABASE"
             + origin_of("store.url" if store.url else "store.backend")

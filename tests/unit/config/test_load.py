@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from decube.cli.server.start import StartupOptions
 from decube.config import describe
 from decube.config.keys import Key, keys, setting_value
 from decube.config.listeners import LISTENERS
@@ -236,6 +237,13 @@ def test_the_default_engine_depends_on_the_orchestrator(
         ("store: {backend: etcd}", "store.endpoints: the backend etcd needs at least one"),
         ("store: {backend: postgres}", "store.url: the backend postgres needs one like"),
         ("store: {backend: postgres, url: 'postgres://a', ca_file: a}", "add sslmode=verify-full"),
+        ('store: {backend: postgres, url: "postgres://a/b\\r"}', "remove the invisible character"),
+        (
+            'store: {backend: postgres, url: "\\uFEFFpostgres://a"}',
+            "remove the invisible character",
+        ),
+        ("store: {backend: postgres, url: 'postgres://a/b '}", "remove the invisible character"),
+        ("store: {backend: postgres, url: 'postgres://a', password: a}", "password into store.url"),
         ("store: {backend: tikv}", "store.endpoints: the backend tikv needs at least one"),
         ("store: {backend: tikv, endpoints: ['https://a:1']}", "needs a certificate, a key and a"),
         (
@@ -312,6 +320,13 @@ def test_the_example_of_earlier_versions_loads_and_reports_keys_without_effect()
     idle = {key.path for key in loaded.ineffective_keys()}
     assert {"etcd.heartbeat_interval", "replication.enabled", "logging.max_size"} <= idle
     assert not any(path.startswith(("api.", "node.id")) for path in idle)
+
+
+def test_a_data_directory_does_not_count_as_a_setting_of_the_embedded_store() -> None:
+    """Each start with --data-dir on PostgreSQL warned about two keys that nobody had set."""
+    environment = {"DECUBE_STORE_BACKEND": "postgres", "DECUBE_STORE_URL": "postgres://db"}
+    loaded = StartupOptions(options=(("--data-dir", "/data"),)).load(environment)
+    assert loaded.ineffective_keys() == []
 
 
 @pytest.mark.parametrize(
