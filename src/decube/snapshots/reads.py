@@ -126,7 +126,8 @@ class SnapshotReads:
                 reason="backend",
                 hint="on three servers, `decube cluster restore --replace-data` goes back to an "
                 "etcd backup, which `decube cluster snapshot list` shows and can be older; "
-                "`decube snapshots restore --to-endpoint URL` fills an empty etcd",
+                "`decube snapshots restore --to-endpoint URL` fills an empty etcd, and `--from "
+                "LOCATION --config FILE` an empty database of PostgreSQL",
             )
         return self._restore
 
