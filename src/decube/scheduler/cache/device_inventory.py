@@ -1,7 +1,9 @@
 """The devices that drivers publish: ResourceSlices, merged into pools and grouped by node.
 
-Only the newest generation of a pool counts, and only once all its slices are there. Nodes that
-can use the same devices share a `NodeGroup`, so that one search serves all of them.
+Only the newest generation of a pool counts, and only once all its slices are there. Any node may
+publish under the name of another's pool. So, as in upstream's `GatherPools`, a node looks at the
+slices of other nodes only if its own are incomplete. Nodes that can use the same devices share a
+`NodeGroup`, so that one search serves all of them.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ from decube.kube.node_affinity import NodeSelectorMatcher
 from decube.kube.quantities import parse_quantity
 
 if TYPE_CHECKING:
-    from collections.abc import Hashable, Iterable
+    from collections.abc import Hashable, Iterable, Iterator, Sequence
 
     from decube.kube.api import NodeSelector
     from decube.kube.metadata import Object
@@ -55,6 +57,7 @@ class _Slice:
         self.spec = spec
         self.pool_id: PoolId = spec["driver"], spec["pool"]["name"]
         self.generation: int = spec["pool"].get("generation", 0)
+        self.slice_count: int = spec["pool"].get("resourceSliceCount", 0)
         self.nodes = _node_fields(spec)
         self.counter_sets = [
             (item["name"], _parse_counters(item["name"], item))
@@ -81,17 +84,15 @@ class _PoolPart:
 
 
 class Pool:
-    """The current generation of a pool. `problem` says why none of its devices can be allocated."""
+    """One generation of a pool. `problem` says why none of its devices can be allocated."""
 
-    def __init__(self, slices: list[_Slice], rules: Iterable[Object]) -> None:
-        generation = max(item.generation for item in slices)
-        slices = [item for item in slices if item.generation == generation]
+    def __init__(self, slices: Sequence[_Slice], rules: Iterable[Object]) -> None:
         self.id = slices[0].pool_id
         self.devices = [device for item in slices for device in item.devices]
         sets = [counter_set for item in slices for counter_set in item.counter_sets]
         self.counters = {name: value for _, counters in sets for name, value in counters.items()}
         self.problem = ""
-        if len(slices) != slices[0].spec["pool"].get("resourceSliceCount"):
+        if len(slices) != slices[0].slice_count:
             self.problem = "is currently being updated"
         elif (
             len({device.id for device in self.devices}) < len(self.devices)
@@ -113,6 +114,43 @@ class Pool:
             key = msgspec.json.encode(device.nodes)
             parts.setdefault(key, _PoolPart(self, device.nodes, [])).devices.append(device)
         self.parts = list(parts.values())
+
+
+class _PoolSlices:
+    """All slices with the same `PoolId`, and the pools that nodes see in them."""
+
+    def __init__(self, slices: list[_Slice], rules: Iterable[Object]) -> None:
+        self.slices = slices
+        self.newest = _newest_generation(slices)
+        self.are_consistent = len(self.newest) == len(slices) and all(
+            len(slices) <= item.slice_count == slices[0].slice_count for item in slices
+        )
+        """Whether all nodes see the same pool."""
+        self._rules = rules
+        self._pools: dict[tuple[_Slice, ...], Pool] = {}
+
+    def pool_seen_in(self, own: Sequence[_Slice]) -> Pool | None:
+        """Return the pool of a node that some of the slices select; None if they are outdated."""
+        slices = _newest_generation(own)
+        if len(slices) == slices[0].slice_count:
+            return self._pool_of(slices)
+        is_outdated = slices[0].generation < self.newest[0].generation
+        return None if is_outdated else self.whole
+
+    @cached_property
+    def whole(self) -> Pool:
+        """The pool of all the newest slices."""
+        return self._pool_of(self.newest)
+
+    def _pool_of(self, slices: tuple[_Slice, ...]) -> Pool:
+        if slices not in self._pools:
+            self._pools[slices] = Pool(slices, self._rules)
+        return self._pools[slices]
+
+
+def _newest_generation(slices: Sequence[_Slice]) -> tuple[_Slice, ...]:
+    generation = max(item.generation for item in slices)
+    return tuple(item for item in slices if item.generation == generation)
 
 
 class NodeGroup:
@@ -139,7 +177,7 @@ class DeviceInventory:
         self._slices: dict[str, _Slice] = {}
         self._slice_names: dict[PoolId, set[str]] = {}
         self._rules: dict[str, Object] = {}
-        self._pools: dict[PoolId, Pool] = {}
+        self._pools: dict[PoolId, _PoolSlices] = {}
         self._stale_pools: set[PoolId] = set()
         self._groups: dict[tuple[_PoolPart, ...], NodeGroup] = {}
         self._nodes_version = -1
@@ -176,7 +214,7 @@ class DeviceInventory:
             self._pools.pop(pool_id, None)
             if names := self._slice_names[pool_id]:
                 slices = [self._slices[name] for name in sorted(names)]
-                self._pools[pool_id] = Pool(slices, self._rules.values())
+                self._pools[pool_id] = _PoolSlices(slices, self._rules.values())
             else:
                 del self._slice_names[pool_id]
 
@@ -184,11 +222,12 @@ class DeviceInventory:
         parts_by_row: dict[int, list[_PoolPart]] = {row: [] for row in self._nodes.exists.rows()}
         # Devices that are ready at once come first.
         pools = sorted(
-            self._pools.values(), key=lambda pool: (pool.has_binding_conditions, pool.id)
+            (seen for slices in self._pools.values() for seen in self._pools_with_rows(slices)),
+            key=lambda seen: (seen[0].has_binding_conditions, seen[0].id),
         )
-        for part in (part for pool in pools for part in pool.parts):
+        for part, rows in ((part, rows) for pool, rows in pools for part in pool.parts):
             for row in self._rows_selected_by(part.nodes):
-                if row in parts_by_row:
+                if row in parts_by_row and (rows is None or row in rows):
                     parts_by_row[row].append(part)
         old, self._groups = self._groups, {}
         for row, parts in parts_by_row.items():
@@ -196,6 +235,22 @@ class DeviceInventory:
                 group = self._groups[key] = old.get(key) or NodeGroup(key)
                 group.rows = []
             group.rows.append(row)
+
+    def _pools_with_rows(self, slices: _PoolSlices) -> Iterator[tuple[Pool, set[int] | None]]:
+        """Yield each pool in the slices with the nodes that see it, or None for all nodes."""
+        if slices.are_consistent:
+            yield slices.whole, None
+            return
+        own_by_row: dict[int, list[_Slice]] = {}
+        for item in slices.slices:
+            selections = [item.nodes] if item.nodes else [device.nodes for device in item.devices]
+            for row in {row for nodes in selections for row in self._rows_selected_by(nodes)}:
+                own_by_row.setdefault(row, []).append(item)
+        rows_by_pool: dict[Pool, set[int]] = {}
+        for row, own in own_by_row.items():
+            if pool := slices.pool_seen_in(own):
+                rows_by_pool.setdefault(pool, set()).add(row)
+        yield from rows_by_pool.items()
 
     def _rows_selected_by(self, nodes: Object) -> Iterable[int]:
         if "nodeName" in nodes:

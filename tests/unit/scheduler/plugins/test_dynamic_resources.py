@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, cast
 
 import msgspec
+import pytest
 from tests.support.orchestrator.devices import (
     DRIVER,
     new_claim,
@@ -95,6 +96,28 @@ def test_only_the_complete_newest_generation_of_a_pool_is_used() -> None:
     assert "a resource pool is currently invalid" in cluster.allocate()
     cluster.add(new_slice("a", "y", name="y", pool=pool))
     assert cluster.allocate(new_request(allocationMode="All")) == "a: x y"
+
+
+@pytest.mark.parametrize(("generation", "count"), [(1, 1), (1, 2), (2, 1), (2, 2)])
+@pytest.mark.parametrize("node", ["b", ""])
+def test_a_slice_of_another_node_does_not_hide_a_complete_pool(
+    node: str, generation: int, count: int
+) -> None:
+    """A node could take the devices of all others away, by naming their pools."""
+    pool = {"name": "b", "generation": generation, "resourceSliceCount": count}
+    own = new_slice(node, "x", name="b") if node else new_slice("", "x", name="b", allNodes=True)
+    cluster = Cluster(own, new_slice("a", pool=pool))
+    assert cluster.allocate() == "b: x"
+
+
+def test_a_pool_of_several_nodes_needs_all_its_newest_slices() -> None:
+    pool = {"name": "rack", "generation": 1, "resourceSliceCount": 2}
+    cluster = Cluster(new_slice("a", "x", "y", pool=pool))
+    assert "currently being updated" in cluster.allocate()
+    cluster.add(new_slice("b", pool=pool))
+    assert cluster.allocate() == "a: x"
+    cluster.add(new_slice("b", pool=pool | {"generation": 2, "resourceSliceCount": 1}))
+    assert "2 cannot allocate all claims" in cluster.allocate()
 
 
 def test_partitions_that_overlap_are_not_allocated_together() -> None:
