@@ -26,6 +26,7 @@ from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.errors import DecubeError
 from decube.kit.tasks import cancel_and_wait
+from decube.kube.conditions import is_condition_true
 from decube.kube.kinds import NODES, RESOURCE_CLAIMS, RESOURCE_SLICES
 from decube.pb.csi.registration_pb2 import PluginInfo
 from decube.pb.devices import dra_pb2 as pb
@@ -231,6 +232,59 @@ async def test_only_a_claim_that_the_driver_has_seen_must_be_unprepared(node: No
     assert node.driver.calls == ["prepare failing", "unprepare failing"]
 
 
+async def prepare_and_damage(node: Node, claim: str, damaged: Pod, *others: Pod) -> None:
+    node.pods = [damaged, *others]
+    await node.add_claim(claim, "gpu-0", *node.pods)
+    async with node.agent() as devices:
+        for pod in node.pods:
+            await devices.prepare_claims(pod)
+    (node.directory / "pods" / damaged["metadata"]["uid"] / "devices.json").write_text("{")
+
+
+async def test_the_claim_of_an_unreadable_checkpoint_is_unprepared_after_its_last_pod(
+    node: Node,
+) -> None:
+    """It was unprepared while the pod with that checkpoint still ran, or else never."""
+    damaged, other = new_pod(1, "damaged"), new_pod(2, "damaged")
+    await prepare_and_damage(node, "damaged", damaged, other)
+    async with node.agent() as devices:
+        await devices.release(other)
+        assert node.driver.calls == ["prepare damaged"]
+        # The server deletes a generated claim as soon as its pod has a final phase.
+        await node.api.delete(RESOURCE_CLAIMS, "default", "damaged")
+        await devices.release(damaged)
+    assert node.driver.calls == ["prepare damaged", "unprepare damaged"]
+    assert not list(node.directory.glob("pods/*/*"))
+
+
+async def test_the_claim_of_an_unreadable_checkpoint_is_read_while_its_pod_runs(node: Node) -> None:
+    pod = new_pod(1, "early")
+    await prepare_and_damage(node, "early", pod)
+    async with node.agent() as devices:
+        await eventually(lambda: devices._manager and devices._manager.checkpoints.pods)
+        await node.api.delete(RESOURCE_CLAIMS, "default", "early")
+        await devices.release(pod)
+    assert node.driver.calls == ["prepare early", "unprepare early"]
+
+
+@pytest.mark.parametrize("state", ["allocated", "released", "deleted"])
+async def test_a_pod_that_has_ended_with_an_unreadable_checkpoint_is_released(
+    node: Node, state: str
+) -> None:
+    pod = new_pod(1, state)
+    await prepare_and_damage(node, state, pod)
+    node.pods = []
+    if state == "released":
+        patch = {"status": {"allocation": None, "reservedFor": None}}
+        await node.api.patch(RESOURCE_CLAIMS, "default", state, patch, "status")
+    elif state == "deleted":
+        await node.api.delete(RESOURCE_CLAIMS, "default", state)
+    async with node.agent() as devices:
+        await devices.release(pod)
+        assert not devices.has_devices(pod)
+    assert node.driver.calls[1:] == ([] if state == "deleted" else [f"unprepare {state}"])
+
+
 @pytest.mark.parametrize("restarts_agent", [False, True])
 async def test_only_this_nodes_slices_of_a_killed_driver_are_deleted(
     node: Node, monkeypatch: pytest.MonkeyPatch, *, restarts_agent: bool
@@ -288,20 +342,45 @@ async def test_the_sockets_of_a_running_kubelet_are_left_alone(node: Node) -> No
             assert not second.counts()
 
 
+@pytest.mark.parametrize("had_plugins", [False, True])
 async def test_a_stopped_kubelet_keeps_its_plugins_until_its_checkpoint_is_removed(
-    node: Node, monkeypatch: pytest.MonkeyPatch
+    node: Node, monkeypatch: pytest.MonkeyPatch, *, had_plugins: bool
 ) -> None:
-    """The agent took the socket during a restart of k3s, and gave out the devices of its pods."""
+    """The agent took the socket during a restart of k3s, and gave out the devices of its pods.
+
+    A node that never had devices stays healthy, as it was with 039e062e.
+    """
     monkeypatch.setattr(activation, "_LISTEN_RETRY_S", 0.05)
+    if had_plugins:
+        (node.directory / "devices.json").write_text(f'{{"capacities": {{"{RESOURCE}": 3}}}}')
     checkpoint = node.directory / "device-plugins/kubelet_internal_checkpoint"
     checkpoint.parent.mkdir()
     checkpoint.touch()
     listens = checkpoint.with_name("kubelet.sock").exists
-    async with node.agent(has_driver=False):
-        await eventually(lambda: listens() or node.reasons())
+    async with node.agent(has_driver=False) as devices:
+        await eventually((node.directory / "pod-resources/kubelet.sock").exists)
         assert (listens(), node.reasons()) == (False, {"KubeletHasDevices"})
+        assert (
+            is_condition_true(node.problems.build_node_conditions(), "DevicesDegraded")
+            is had_plugins
+        )
+        # It would fail to connect, if it did not leave this plugin to the kubelet.
+        info = PluginInfo(type="DevicePlugin", name=RESOURCE, supported_versions=["v1beta1"])
+        await devices.register_plugin(info, node.directory / "dead.sock")
         checkpoint.unlink()
         await eventually(lambda: listens() and not node.reasons())
+
+
+async def test_an_agent_without_the_kubelets_directory_stays_healthy(node: Node) -> None:
+    options = Mock(data=node.directory, kubelet=node.directory / "a-file")
+    options.kubelet.touch()
+    clock, conditions = ManualClock(), node.problems.build_node_conditions()
+    task = asyncio.create_task(NodeDevices(node.api, options, node.problems, clock).run())
+    for _ in range(3):
+        await clock.advance(10)
+    assert not task.done()
+    await cancel_and_wait(task)
+    assert node.problems.build_node_conditions() == conditions
 
 
 async def test_a_kubelet_that_takes_the_socket_gets_the_plugins(

@@ -68,6 +68,8 @@ class NodeDevices:
         self._api, self._options, self._problems, self._clock = api, options, problems, clock
         self._manager: DeviceManager | None = None
         self._is_loaded = asyncio.Event()
+        self._are_plugins_taken = False
+        """Whether a kubelet gives out their devices, also of those in `plugins_registry`."""
         if (options.data / NODE_FILE).exists() or any(options.data.glob(f"pods/*/{POD_FILE}")):
             self._load()
 
@@ -90,6 +92,8 @@ class NodeDevices:
 
     async def register_plugin(self, plugin: PluginInfo, endpoint: Path) -> Callable[[], None]:
         """Register a device plugin or DRA driver, and return the reverse. Raises `DecubeError`."""
+        if plugin.type != "DRAPlugin" and self._are_plugins_taken:
+            return lambda: None  # After an error it would exit, and so leave the kubelet too.
         manager = self._load()
         registry = manager.drivers if plugin.type == "DRAPlugin" else manager.plugins
         return await registry.register(plugin.name, endpoint, plugin.supported_versions)
@@ -97,6 +101,7 @@ class NodeDevices:
     async def allocate(self, pod: Pod) -> None:
         """Assign devices of plugins to a pod in which no container runs. Raises `DecubeError`."""
         if self._manager is not None:
+            await self._manager.claims.recover(pod)  # Before its checkpoint is replaced.
             await self._manager.allocator.allocate(pod)
 
     async def prepare_claims(self, pod: Pod) -> None:
@@ -116,7 +121,7 @@ class NodeDevices:
 
     async def release(self, pod: Pod) -> None:
         """Free the devices of a pod whose containers have ended for good. Raises `DecubeError`."""
-        await self._load().release(uid_of(pod))
+        await self._load().release(pod, self.list_pods())
 
     def add_health_to_status(self, pod: Pod, status: PodStatus) -> None:
         """Set `allocatedResourcesStatus` in a pod's new container statuses."""
@@ -179,10 +184,13 @@ class NodeDevices:
             await self._clock.sleep(_LISTEN_RETRY_S)
 
     def _report_kubelet(self, directory: Path, error: OSError | None) -> None:
+        if directory.name != _PLUGINS:
+            return
+        self._are_plugins_taken = error is not None and error.errno == errno.EADDRINUSE
         if isinstance(error, _KubeletHasDevices):
-            self._problems.add_condition(DEVICES_DEGRADED)
+            # Only an event, unless this node has devices: others do not have the condition.
             self._problems.report(_LEFT_TO_KUBELET, error.strerror or "")
-        elif directory.name == _PLUGINS:
+        else:
             self._problems.clear(_LEFT_TO_KUBELET)
 
 

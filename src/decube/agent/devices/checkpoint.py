@@ -6,6 +6,7 @@
 A pod's file is on the disk before a container gets a device, and before a driver prepares a claim.
 As part of the pod's directory, it makes the agent find a pod that was deleted while no agent ran.
 A file that cannot be read may name any device, so nothing is given out until its pod is gone.
+Meanwhile `pods` has those of its claims that the API server still knows.
 """
 
 from __future__ import annotations
@@ -116,7 +117,7 @@ class DeviceCheckpoints:
 
     def write(self, uid: str, record: PodDevices) -> None:
         """Replace the checkpoint of a pod. Raises `Internal`."""
-        if self.pods.get(uid) == record:
+        if self.pods.get(uid) == record and uid not in self.unreadable:
             return
         path = self._pod_file(uid)
         try:

@@ -17,8 +17,12 @@ from weakref import WeakValueDictionary
 import msgspec
 
 from decube.agent.devices.checkpoint import ClaimRecord, PreparedDevice
-from decube.kit.errors import DecubeError, Internal, Unavailable
-from decube.kube.devices.claims import allocated_devices_of, why_pod_cannot_use_claim
+from decube.kit.errors import DecubeError, Denied, Internal, NotFound, Unavailable
+from decube.kube.devices.claims import (
+    allocated_devices_of,
+    resource_claim_names_of_pod,
+    why_pod_cannot_use_claim,
+)
 from decube.kube.kinds import RESOURCE_CLAIMS
 from decube.kube.metadata import key_of, namespace_of, uid_of
 from decube.pb.devices import dra_pb2 as pb
@@ -26,7 +30,7 @@ from decube.pb.devices import dra_pb2 as pb
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.agent.devices.checkpoint import DeviceCheckpoints
+    from decube.agent.devices.checkpoint import DeviceCheckpoints, PodDevices
     from decube.agent.devices.drivers import DraDriverRegistry
     from decube.client.kubernetes.client import KubernetesClient
     from decube.kube.api import Container, Pod
@@ -55,9 +59,33 @@ class ClaimPreparer:
         names = [_claim_name(pod, item["name"]) for item in pod["spec"].get("resourceClaims", ())]
         extended = pod.get("status", {}).get("extendedResourceClaimStatus", {})
         for name in filter(None, (*names, extended.get("resourceClaimName"))):
-            record = _new_record(pod, await self._read_claim(namespace_of(pod), name))
+            claim = await self._read_claim(namespace_of(pod), name)
+            if reason := why_pod_cannot_use_claim(claim, uid_of(pod)):
+                raise Unavailable(reason)
+            record = _new_record(claim)
             async with self._lock(record):
                 await self._prepare_claim(pod, record)
+
+    async def recover(self, pod: Pod) -> None:
+        """Read a pod's claims from the API if its checkpoint is unreadable. Raises `DecubeError`.
+
+        This must be early: the server deletes a generated claim once its pod has ended.
+        """
+        checkpoints, uid = self._checkpoints, uid_of(pod)
+        if uid not in checkpoints.unreadable:
+            return
+        recorded = {claim.name for claim in checkpoints.get(uid).claims}
+        for name in sorted(set(resource_claim_names_of_pod(pod)) - recorded):
+            try:
+                claim = dict(await self._api.get(RESOURCE_CLAIMS, namespace_of(pod), name))
+            except (NotFound, Denied):  # A node may read only the claims of pods that exist.
+                continue
+            record = _new_record(claim)
+            if not record.drivers:  # It is released. A driver ignores what it has not prepared.
+                drivers = tuple(sorted(checkpoints.known.drivers))
+                record = msgspec.structs.replace(record, drivers=drivers)
+            if uid in checkpoints.unreadable:
+                checkpoints.pods[uid] = self._with_claim(pod, record)
 
     async def unprepare(self, uid: str) -> None:
         """Take a pod's claims from it, and unprepare the unused ones. Raises `DecubeError`."""
@@ -136,10 +164,12 @@ class ClaimPreparer:
                 raise Unavailable(f"the pod {holder} still has the device {min(common)}")
 
     def _record(self, pod: Pod, claim: ClaimRecord) -> None:
+        self._checkpoints.write(uid_of(pod), self._with_claim(pod, claim))
+
+    def _with_claim(self, pod: Pod, claim: ClaimRecord) -> PodDevices:
         old = self._checkpoints.get(uid_of(pod))
         claims = tuple(({other.uid: other for other in old.claims} | {claim.uid: claim}).values())
-        record = msgspec.structs.replace(old, name="/".join(key_of(pod)), claims=claims)
-        self._checkpoints.write(uid_of(pod), record)
+        return msgspec.structs.replace(old, name="/".join(key_of(pod)), claims=claims)
 
     async def _call_prepare(self, driver: str, claim: ClaimRecord) -> list[PreparedDevice]:
         request, client = pb.NodePrepareResourcesRequest(), self._drivers.get(driver)
@@ -202,10 +232,7 @@ def _claim_name(pod: Pod, name: str) -> str:
     raise Unavailable(f"the ResourceClaim for {name} has not been created from its template yet")
 
 
-def _new_record(pod: Pod, claim: Object) -> ClaimRecord:
-    """Return the record of a claim that is reserved for a pod. Raises `Unavailable`."""
-    if reason := why_pod_cannot_use_claim(claim, uid_of(pod)):
-        raise Unavailable(reason)
+def _new_record(claim: Object) -> ClaimRecord:
     metadata, results = claim["metadata"], allocated_devices_of(claim)
     return ClaimRecord(
         namespace=metadata["namespace"],

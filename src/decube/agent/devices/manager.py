@@ -6,6 +6,8 @@ import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+import structlog
+
 from decube.agent.devices.allocation import DeviceAllocator, requested_resources
 from decube.agent.devices.checkpoint import DeviceCheckpoints
 from decube.agent.devices.claims import ClaimPreparer, claim_requests_of
@@ -20,7 +22,7 @@ from decube.kube.metadata import uid_of
 from decube.kube.pods import init_and_regular_containers, is_terminal
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
     from decube.agent.devices.checkpoint import ContainerAllocation, PreparedDevice
     from decube.agent.node_state.problems import NodeProblemTracker
@@ -36,6 +38,7 @@ _DRIVER_GONE: Final = NodeProblemType(DEVICES_DEGRADED, "DriverGone")
 _NOT_RELEASED: Final = NodeProblemType(DEVICES_DEGRADED, "DevicesNotReleased")
 _UNREADABLE: Final = NodeProblemType(DEVICES_DEGRADED, "CheckpointUnreadable")
 _STALE_SLICES: Final = NodeProblemType(DEVICES_DEGRADED, "ResourceSlicesNotDeleted")
+_log = structlog.get_logger("decube.agent")
 
 
 class DeviceManager:
@@ -99,9 +102,15 @@ class DeviceManager:
                     name = f"{reference}/{request}" if reference and request else reference
                     yield name, claim, devices
 
-    async def release(self, uid: str) -> None:
+    async def release(self, pod: Pod, others: Iterable[Pod]) -> None:
         """Unprepare a pod's claims, and free its devices. Raises `DecubeError`."""
+        uid = uid_of(pod)
         try:
+            for user in (pod, *others):  # Another pod may share a claim.
+                await self.claims.recover(user)
+            if reason := self.checkpoints.unreadable.get(uid):
+                known = [claim.name for claim in self.checkpoints.get(uid).claims]
+                _log.warning("only some claims may be unprepared", claims=known, error=reason)
             await self.claims.unprepare(uid)
             self.checkpoints.remove(uid)
         except DecubeError as error:
@@ -200,6 +209,8 @@ class DeviceManager:
         while True:
             await self._clock.sleep(_SYNC_INTERVAL_S)
             with suppress(DecubeError):  # The Node's status reports an unreachable API server.
+                for pod in list_pods() if self.checkpoints.unreadable else ():
+                    await self.claims.recover(pod)
                 await self._forget_unused_resources(list_pods)
             try:
                 await self.drivers.delete_slices_of_gone_drivers(self._api, self._node)
