@@ -21,7 +21,15 @@ from decube.controllers.runtime.plan import ReconcilePlan, Step, plan_status_upd
 from decube.controllers.runtime.watches import Watch, map_to_all_objects_in_namespace
 from decube.kube.api import ResourceQuota, ResourceQuotaStatus
 from decube.kube.errors import StatusError
-from decube.kube.kinds import DEVICE_CLASSES, PODS, RESOURCE_CLAIMS, RESOURCE_QUOTAS, ResourceKind
+from decube.kube.kinds import (
+    DEVICE_CLASSES,
+    NODES,
+    PODS,
+    RESOURCE_CLAIMS,
+    RESOURCE_QUOTAS,
+    RESOURCE_SLICES,
+    ResourceKind,
+)
 from decube.kube.metadata import AnyObject, key_of, namespace_of
 from decube.kube.quantities import Quantity, parse_quantity
 from decube.kube.resource_lists import (
@@ -43,6 +51,7 @@ from decube.registry.quotas.evaluator import (
     quota_release_time,
     quota_scopes_of_object,
     quota_usage_of_object,
+    without_classes_of_node_resources,
 )
 from decube.registry.quotas.stored_objects import stored_object_usage
 from decube.store.types import Revision
@@ -108,6 +117,11 @@ def _extended_resource_usage_of_claims(namespace: str, snapshot: CacheSnapshot) 
     usage: ResourceList = {}
     claims = list(snapshot.list_undecoded_objects(RESOURCE_CLAIMS, namespace))
     classes = list(snapshot.list_all_objects(DEVICE_CLASSES)) if claims else []
+    names = {item["spec"].get("extendedResourceName", "").encode() for item in classes} - {b""}
+    if names and next(snapshot.list_undecoded_objects(RESOURCE_SLICES), None) is None:
+        nodes = snapshot.list_undecoded_objects(NODES)
+        named = (node.decode() for node in nodes if any(map(node.raw_json_contains, names)))
+        classes = without_classes_of_node_resources(classes, named)
     for claim in claims:
         owner, pod = claim.controller_reference, None
         if owner is not None and owner.kind == PODS.kind:
@@ -126,7 +140,7 @@ class ResourceQuotaController(Controller[ResourceQuota]):
         Watch(evaluated, map_to_all_objects_in_namespace(RESOURCE_QUOTAS))
         for evaluated in EVALUATED_KINDS
     )
-    reads = (DEVICE_CLASSES,)
+    reads = (DEVICE_CLASSES, NODES, RESOURCE_SLICES)
     debounce_s_min = 0.05  # Each admitted pod changes the quota too.
 
     def __init__(self, caches: WatchCacheManager, content: NamespaceContent | None = None) -> None:

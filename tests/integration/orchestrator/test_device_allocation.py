@@ -133,6 +133,23 @@ async def test_a_shared_claim_stays_until_its_last_pod_is_gone(plane: ControlPla
     await plane.until(lambda: not plane.all("ResourceClaim"), "the claim is deleted")
 
 
+async def test_a_claim_is_not_reserved_for_a_pod_on_another_node(plane: ControlPlane) -> None:
+    """A driver that ignores the pool's name would prepare that node's device of the same name."""
+    await add_node(plane, "a", "one")
+    await add_node(plane, "b")
+    await plane.create(new_claim("shared"))
+    await plane.create(new_pod("first", "shared"))
+    await plane.until(lambda: nodes(plane), "the pod is bound")
+    await plane.create(new_pod("elsewhere", "shared", nodeName="b"))
+    await plane.create(new_pod("here", "shared", nodeName="a"))
+
+    def consumers() -> list[str]:
+        return [item["name"] for item in consumers_of(plane.all("ResourceClaim")[0])]
+
+    await plane.until(lambda: "here" in consumers(), "the claim is reserved")
+    assert consumers() == ["first", "here"]
+
+
 async def test_a_pod_waits_for_its_template(plane: ControlPlane) -> None:
     await add_node(plane, "a", "one")
     await plane.create(new_pod("early", "template/late"))
@@ -291,11 +308,33 @@ async def test_the_quota_of_an_extended_resource_counts_each_device_once(
     await until_used(1)
 
 
+async def test_claims_do_not_use_the_quota_of_a_patched_resource_without_a_driver(
+    plane: ControlPlane,
+) -> None:
+    """As in 039e062e, which stored classes and claims, but gave them no effect."""
+    await add_node(plane, "patched", **{RESOURCE: "1"})
+    await plane.create(new_claim("left-over"))
+    metadata, hard = {"name": "devices", "namespace": "default"}, {f"requests.{RESOURCE}": "1"}
+    await plane.create({"kind": "ResourceQuota", "metadata": metadata, "spec": {"hard": hard}})
+    await plane.until(
+        lambda: any(quota["status"] for quota in plane.all("ResourceQuota")), "the usage"
+    )
+    await plane.create(with_limit(new_pod("user"), 1))
+    await plane.create(new_claim("another"))
+    await plane.until(lambda: nodes(plane) == {"user": "patched"}, "the pod is bound")
+    await remove(plane, "user")
+    await plane.delete("Node", "patched")
+    await plane.until(lambda: not plane.all("Node"), "the node is gone")
+    with pytest.raises(StatusError, match="exceeded quota"):  # As while a driver restarts.
+        await plane.create(new_claim("large", new_request(count=2)))
+
+
 async def test_a_claim_is_charged_if_its_owner_has_the_devices_of_a_plugin(
     plane: ControlPlane,
 ) -> None:
     """With the name of the pod's generated claim, it passed as the devices that the pod has."""
     await add_node(plane, "plugin", **{RESOURCE: "1"})
+    await add_node(plane, "driver", "one")
     metadata, hard = {"name": "devices", "namespace": "default"}, {f"requests.{RESOURCE}": "1"}
     await plane.create({"kind": "ResourceQuota", "metadata": metadata, "spec": {"hard": hard}})
     await plane.until(
@@ -329,3 +368,23 @@ async def test_a_no_execute_taint_evicts_the_pods_that_do_not_tolerate_it(
 
     await plane.until(lambda: remaining() == ["ever"], "two pods are evicted")
     assert len(allocated(plane)) == 3, "their containers may still run"
+
+
+async def test_only_the_slices_of_its_own_node_evict_a_pod(plane: ControlPlane) -> None:
+    """A node could evict the pods of all others, by naming their pools."""
+    for node in "ab":
+        await add_node(plane, node, "one")
+        await plane.create(new_pod(node, "template/one"))
+    await plane.until(lambda: len(nodes(plane)) == 2, "both pods are bound")
+    broken = [{"name": "one", "taints": [{"key": "broken", "effect": "NoExecute"}]}]
+    for node, devices in (("a", broken), ("b", [])):
+        pool = {"name": node, "generation": 2, "resourceSliceCount": 1}
+        await plane.create(new_slice("other", *devices, name=f"like-{node}", pool=pool))
+    await update(plane, "ResourceSlice", "b", "spec", devices=broken)
+
+    def evicted() -> list[str]:
+        pods = (pod for pod in plane.all("Pod") if "deletionTimestamp" in pod["metadata"])
+        return [pod["spec"]["nodeName"] for pod in pods]
+
+    await plane.until(evicted, "a pod is evicted")
+    assert evicted() == ["b"]

@@ -6,6 +6,7 @@ are being deleted without having had a node.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -33,7 +34,7 @@ from decube.kube.devices.claims import (
     resource_claim_names_of_pod,
     with_consumers,
 )
-from decube.kube.kinds import PODS, RESOURCE_CLAIM_TEMPLATES, RESOURCE_CLAIMS
+from decube.kube.kinds import NODES, PODS, RESOURCE_CLAIM_TEMPLATES, RESOURCE_CLAIMS
 from decube.kube.metadata import (
     Object,
     ObjectKey,
@@ -47,10 +48,11 @@ from decube.kube.metadata import (
     uid_of,
     without_finalizer,
 )
+from decube.kube.node_affinity import NodeSelectorMatcher
 from decube.kube.pods import is_active, is_terminal
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Mapping
 
     from decube.controllers.runtime.snapshot import CachedObject, CacheSnapshot
 
@@ -96,6 +98,7 @@ class ResourceClaimController(Controller[Pod]):
     event_source = "resource_claim"
     kind = PODS
     owns = (RESOURCE_CLAIMS,)
+    reads = (NODES,)
     watches = (
         Watch(PODS, _pod_key_if_has_claims),
         Watch(RESOURCE_CLAIMS, _map_to_referring_pods),
@@ -107,12 +110,14 @@ class ResourceClaimController(Controller[Pod]):
         if not is_active(pod):
             return ReconcilePlan()
         plan = _plan_generated_claims(pod, snapshot)
-        for name in resource_claim_names_of_pod(pod) if pod["spec"].get("nodeName") else ():
+        if not (node := pod["spec"].get("nodeName")):
+            return plan
+        labels = snapshot.object_labels(NODES, "", node)
+        reserve = partial(_with_reservation, pod=pod, node_labels=labels)
+        for name in resource_claim_names_of_pod(pod):
             claim = snapshot.get(RESOURCE_CLAIMS, namespace_of(pod), name)
-            if claim is not None and _with_reservation(claim, pod) is not claim:
-                plan.steps.append(
-                    plan_update(claim, lambda new: _with_reservation(new, pod), "status")
-                )
+            if claim is not None and reserve(claim) is not claim:
+                plan.steps.append(plan_update(claim, reserve, "status"))
         return plan
 
 
@@ -188,10 +193,14 @@ def _plan_claim_create(pod: Pod, name: str, template: Object) -> Step:
     return CreateStep(RESOURCE_CLAIMS, claim, on_failure=failure)
 
 
-def _with_reservation(claim: Object, pod: Pod) -> Object:
+def _with_reservation(claim: Object, pod: Pod, node_labels: Mapping[str, str]) -> Object:
     consumers, consumer = consumers_of(claim), new_pod_consumer(name_of(pod), uid_of(pod))
     is_open = "allocation" in claim.get("status", {}) and not is_terminating(claim)
     if not is_open or len(consumers) >= CONSUMERS_MAX:
+        return claim
+    # Upstream lacks this check. On another node, a driver could prepare a device of the same name.
+    selector = claim["status"]["allocation"].get("nodeSelector")
+    if selector and not NodeSelectorMatcher(selector).matches(pod["spec"]["nodeName"], node_labels):
         return claim
     is_reserved = any(item.get("uid") == consumer["uid"] for item in consumers)
     return claim if is_reserved else with_consumers(claim, [*consumers, consumer])

@@ -78,26 +78,26 @@ class DeviceTaintEvictionController(Controller[Object]):
 
     @override
     def plan(self, claim: Object, snapshot: CacheSnapshot) -> ReconcilePlan:
-        delay_s = min(_eviction_delays_s(claim, snapshot), default=None)
-        if delay_s is None or delay_s > 0:
-            return ReconcilePlan(requeue_after_s=delay_s)
-        plan = ReconcilePlan()
+        steps: list[Step] = []
+        delays_by_node: dict[str, float | None] = {}
         for consumer in filter(is_pod_consumer, consumers_of(claim)):
-            pod = snapshot.get(PODS, namespace_of(claim), consumer["name"])
-            if (
-                pod
-                and uid_of(pod) == consumer["uid"]
-                and pod["spec"].get("nodeName")
-                and is_active(pod)
-            ):
-                plan.steps.append(_plan_eviction(pod, snapshot.timestamp))
-        return plan
+            cached = snapshot.get_undecoded(PODS, namespace_of(claim), consumer["name"])
+            if cached is None or not (node := cached.node_name):
+                continue
+            if node not in delays_by_node:
+                delays_by_node[node] = min(_eviction_delays_s(claim, node, snapshot), default=None)
+            if (delay_s := delays_by_node[node]) is not None and delay_s <= 0:
+                pod = snapshot.decode_full_object(cached)
+                if uid_of(pod) == consumer["uid"] and is_active(pod):
+                    steps.append(_plan_eviction(pod, snapshot.timestamp))
+        later_s = (delay_s for delay_s in delays_by_node.values() if delay_s and delay_s > 0)
+        return ReconcilePlan(steps, requeue_after_s=min(later_s, default=None))
 
 
-def _eviction_delays_s(claim: Object, snapshot: CacheSnapshot) -> Iterator[float]:
+def _eviction_delays_s(claim: Object, node: str, snapshot: CacheSnapshot) -> Iterator[float]:
     """Yield the time that is left for each taint which is not tolerated for ever."""
     for result in allocated_devices_of(claim):
-        for taint in _no_execute_taints(result, snapshot):
+        for taint in _no_execute_taints(result, node, snapshot):
             limits_s = [
                 toleration.get("tolerationSeconds")
                 for toleration in result.get("tolerations") or ()
@@ -111,7 +111,7 @@ def _eviction_delays_s(claim: Object, snapshot: CacheSnapshot) -> Iterator[float
                 yield min(limits_s) - age_s if limits_s else 0
 
 
-def _no_execute_taints(result: Object, snapshot: CacheSnapshot) -> list[Object]:
+def _no_execute_taints(result: Object, node: str, snapshot: CacheSnapshot) -> list[Object]:
     device_id = result["driver"], result["pool"], result["device"]
     taints = [
         rule["spec"]["taint"]
@@ -121,7 +121,9 @@ def _no_execute_taints(result: Object, snapshot: CacheSnapshot) -> list[Object]:
     slices = _SLICES_BY_POOL.find(snapshot, device_id[:2])
     if any(item.raw_json_contains(b'"NoExecute"') for item in slices):
         specs = [snapshot.decode_full_object(item)["spec"] for item in slices]
-        generation = max(spec["pool"].get("generation", 0) for spec in specs)
+        # Any node may publish under the name of this pool, but only with its own `nodeName`.
+        specs = [spec for spec in specs if spec.get("nodeName", node) == node]
+        generation = max((spec["pool"].get("generation", 0) for spec in specs), default=0)
         taints += [
             taint
             for spec in specs

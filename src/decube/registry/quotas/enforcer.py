@@ -15,10 +15,12 @@ from decube.kube.errors import forbidden
 from decube.kube.kinds import (
     DEVICE_CLASSES,
     LIMIT_RANGES,
+    NODES,
     PERSISTENT_VOLUME_CLAIMS,
     PODS,
     RESOURCE_CLAIMS,
     RESOURCE_QUOTAS,
+    RESOURCE_SLICES,
     SERVICES,
 )
 from decube.kube.metadata import (
@@ -54,6 +56,7 @@ from decube.registry.quotas.evaluator import (
     quota_resource_names_for_kind,
     quota_scopes_of_object,
     quota_usage_of_object,
+    without_classes_of_node_resources,
 )
 from decube.registry.quotas.stored_objects import (
     StorageAllowance,
@@ -274,6 +277,8 @@ class QuotaEnforcer:
         if (listers := self._listers) is None:
             return {}
         classes, owner = await listers.list_objects(DEVICE_CLASSES), controller_of(claim)
+        if classes and not await listers.has_objects_of_any_kind((RESOURCE_SLICES,)):
+            classes = without_classes_of_node_resources(classes, await listers.list_objects(NODES))
         pod = None
         if owner is not None and owner["kind"] == PODS.kind:
             pod = await listers.get_from_cache_or_store(PODS, namespace_of(claim), owner["name"])

@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.kube.api import (
+        Node,
         PersistentVolumeClaim,
         Pod,
         ResourceQuota,
@@ -162,6 +163,16 @@ def extended_resource_usage_of_claim(
     if owner is None or name_of(claim) != extended_claim_name_of_pod(owner):
         return usage
     return positive_resource_difference(usage, _pod_quota_usage(owner, now))
+
+
+def without_classes_of_node_resources(classes: list[Object], nodes: Iterable[Node]) -> list[Object]:
+    """Return the classes that count in a cluster without ResourceSlices.
+
+    No claim can get a device there, so none may use up the quota of a resource that nodes have by
+    themselves. 039e062e stored such claims beside resources that were patched into Nodes.
+    """
+    own = {name for node in nodes for name in node.get("status", {}).get("allocatable") or ()}
+    return [item for item in classes if item["spec"].get("extendedResourceName") not in own]
 
 
 def _devices_by_class(claim: Object) -> ResourceList:
