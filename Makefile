@@ -18,11 +18,11 @@ CRATES     := --workspace --locked --features decube-etcd-api/broken
 # The extension module has no Rust tests. `--lib` would link it all the same, which needs libpython.
 TESTED_CRATES := $(CRATES) --exclude decube-python
 PEERS      := tools/peers/bin/benchmark
-GO_FILES   := $(wildcard tools/peers/*/*.go)
+GO_FILES   := $(wildcard tools/peers/*/*.go tools/peers/operators/*/*.go)
 # Without separate modules, which tests build or a generator runs.
 PEER_FILES := $(filter-out tools/peers/kubestorage/% tools/peers/kubetypes/% tools/peers/copier/% \
   tools/peers/tikv/% tools/peers/controller_runtime/% tools/peers/metrics_server/% \
-  tools/peers/kubesim/% tools/peers/kubernetes_specs/%,$(GO_FILES))
+  tools/peers/kubesim/% tools/peers/kubernetes_specs/% tools/peers/operators/%,$(GO_FILES))
 TEST_PROGRAMS := postgresql tools/peers/bin/pebble promtool sshd kubernetes newer-python peers store-under-test
 QUICK_TESTS := tests/unit tests/property
 TOUR       := tests/integration/tour/test_readme.py::test_the_tour_prints_the_shown_output

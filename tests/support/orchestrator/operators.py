@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 MARKS: Final = [
     pytest.mark.slow,
     pytest.mark.timeout(3600),
-    pytest.mark.requires("root", "go", "operators", "kubectl", "nft", "conntrack"),
+    pytest.mark.requires("root", "go", "operators", "kubectl", "busybox", "ip", "nft", "conntrack"),
 ]
 WAIT_S_MAX: Final = 600
 TIMEOUT: Final = f"--timeout={WAIT_S_MAX}s"

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
+from cryptography import x509
 from tests.support.nodes.traefik import TRAEFIK_IMAGE
 from tests.support.orchestrator.operators import (
     MARKS,
@@ -55,6 +56,11 @@ def test_a_changed_certificate_is_issued_again_and_reaches_its_pod(lab: Operator
     lab.wait_for("jsonpath={.status.revision}=2", "certificate/pebble")
 
     issued = base64.b64decode(lab.get("secret/pebble")["data"]["tls.crt"]).decode()
+    extensions = x509.load_pem_x509_certificate(issued.encode()).extensions
+    assert (
+        x509.DNSName("pebble")
+        in extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    )
     read = ("exec", "pebble", "--", "cat", "/tls/tls.crt")
     lab.wait_until(lambda: lab.kubectl(*read) == issued, "the volume has the new certificate")
 

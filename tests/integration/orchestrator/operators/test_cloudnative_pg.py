@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -131,11 +132,17 @@ def test_a_deleted_primary_is_replaced_and_returns_with_its_volume(
     lab.wait_until(lambda: expected <= set(query(lab, primary, rows)), "it has all rows")
 
 
-def test_a_drain_waits_for_the_switchover(lab: OperatorLab, primary: str) -> None:
+def test_a_drain_waits_for_the_switchover(lab: OperatorLab, primary: str, tmp_path: Path) -> None:
     node = node_of(lab, primary)
     budget = "poddisruptionbudget/shop-primary"
     lab.wait_for("jsonpath={.status.currentHealthy}=1", budget)
     assert lab.get(budget)["status"]["disruptionsAllowed"] == 0
+    # An eviction that ignored the budget would end with another primary too.
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": primary}}
+    (tmp_path / "eviction.json").write_text(json.dumps(eviction))
+    path = f"/api/v1/namespaces/default/pods/{primary}/eviction"
+    with pytest.raises(LabError, match="disruption budget"):
+        lab.kubectl("create", "--raw", path, "-f", tmp_path / "eviction.json")
 
     lab.kubectl("drain", node, "--delete-emptydir-data", TIMEOUT)
     assert lab.get(CLUSTER)["status"]["targetPrimary"] != primary

@@ -79,6 +79,7 @@ def test_a_new_rule_is_loaded_without_a_restart(lab: OperatorLab, tmp_path: Path
         return set(lab.kubectl("get", "pods", *PODS, "-o=jsonpath={..containerID}").split())
 
     before = containers()
+    assert len(before) >= 2 * len(PODS)
     (tmp_path / "rule.yaml").write_text(RULE)
     lab.apply("-f", tmp_path / "rule.yaml")
     wait_for_data(lab, 'ALERTS{alertname="Always", alertstate="firing"}')
