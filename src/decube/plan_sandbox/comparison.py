@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.plan_sandbox.outcome import Capacity
 from decube.plan_sandbox.workloads import compare_workload
 from decube.plans.types import Entry, ResourceCapacity
 
@@ -72,16 +73,21 @@ def entries_of_loss(lost: Outcome, baseline: Outcome) -> list[Entry]:
 
 def compare_capacity(changed: Outcome, baseline: Outcome) -> list[ResourceCapacity]:
     """Return what is left of each resource, with the changes and without."""
+    # The only node with a device plugin's resource can come or go.
+    pairs = (
+        (name, baseline.capacity.get(name, Capacity()), changed.capacity.get(name, Capacity()))
+        for name in changed.capacity | baseline.capacity
+    )
     return [
         ResourceCapacity(
             resource=name,
-            allocatable_before=baseline.capacity[name].allocatable,
+            allocatable_before=before.allocatable,
             allocatable_after=after.allocatable,
-            free_before=baseline.capacity[name].free,
+            free_before=before.free,
             free_after=after.free,
             largest_free_after=after.largest_free,
         )
-        for name, after in changed.capacity.items()
+        for name, before, after in pairs
     ]
 
 

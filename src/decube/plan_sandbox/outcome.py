@@ -14,7 +14,12 @@ from decube.kube.metadata import is_terminating, key_of, labels_of, name_of
 from decube.kube.node_affinity import NodeSelectorMatcher
 from decube.kube.nodes import ready_condition_status
 from decube.kube.pods import TERMINAL_PHASES
-from decube.kube.resource_lists import parse_resources, pod_requests, resource_list_to_integers
+from decube.kube.resource_lists import (
+    is_native_resource,
+    parse_resources,
+    pod_requests,
+    resource_list_to_integers,
+)
 from decube.plan_sandbox.read_permissions import ReadPermissions
 from decube.plan_sandbox.subjects import new_subject, subject_of
 from decube.plan_sandbox.workloads import WorkloadOutcome, summarize_workloads
@@ -254,6 +259,8 @@ class OutcomeReader:
         for node in nodes:
             allocatable = parse_resources(node["status"].get("allocatable"))
             for name, amount in resource_list_to_integers(allocatable).items():
+                if amount and not is_native_resource(name):
+                    totals.setdefault(name, Capacity())
                 if total := totals.get(name):
                     free = max(0, amount - used[name_of(node)][name])
                     total.allocatable += amount

@@ -145,6 +145,22 @@ def test_drain_strands_a_local_volume_although_a_machine_is_added(cluster: list[
     assert report.capacity[0].allocatable_after == report.capacity[0].allocatable_before
 
 
+def test_capacity_has_the_resources_of_device_plugins() -> None:
+    objects = list(map(json.loads, new_cluster(2, [])))
+    node = next(obj for obj in objects if obj["kind"] == "Node")
+    for field in ("capacity", "allocatable"):
+        node["status"][field]["example.com/gpu"] = "4"
+    cluster = [json.dumps(obj).encode() for obj in objects]
+    train = workload("train", 3)
+    train["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"] = {
+        "example.com/gpu": "1"
+    }
+    gpus = plan(cluster, train).capacity[-1]
+    assert (gpus.resource, gpus.free_before, gpus.free_after) == ("example.com/gpu", 4, 1)
+    gpus = plan(cluster, Drain(node=node["metadata"]["name"])).capacity[-1]
+    assert (gpus.allocatable_before, gpus.allocatable_after) == (4, 0)
+
+
 def test_a_pod_follows_a_volume_that_the_drain_moves(cluster: list[bytes]) -> None:
     """`drain --move-volumes --plan` said that the volume was stranded."""
     move = VolumeMove(namespace="default", claim="data-db-0", node="new-4")
