@@ -48,6 +48,11 @@ def diagnose_node(view: UserScopedLister, node: Node) -> Finding | None:
         return None
     message = "; ".join(f"has {item['type']}: {item.get('message', '')}" for item in failures)
     since = failures[0].get("lastTransitionTime") or ""
+    if failures[0]["type"] == "DevicesDegraded":
+        step = (
+            "check the pod of the plugin or driver on that node, and read its log; see "
+            "`decube manual devices#when-something-fails`"
+        )
     return Finding(subject, failures[0]["type"], message, step, "warning", since)
 
 

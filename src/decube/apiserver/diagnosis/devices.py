@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.apiserver.diagnosis.device_supply import find_shortage
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.kube import kinds
-from decube.kube.devices.claims import (
-    allocated_devices_of,
-    device_requests_of,
-    resource_claim_names_of_pod,
-)
+from decube.kube.devices.claims import allocated_devices_of, resource_claim_names_of_pod
 from decube.kube.metadata import namespace_of
 
 if TYPE_CHECKING:
@@ -20,11 +17,14 @@ if TYPE_CHECKING:
     from decube.kube.api import Pod
     from decube.kube.metadata import Object
 
+_WAIT_STEP: Final = (
+    "wait for a pod to release its devices, or add some; compare "
+    "`decube get resourceslices` with `decube get resourceclaims -A`"
+)
 DEVICE_SCHEDULING_STEPS: Final = {
     "CEL ": "correct the selector; `has()` tests whether a device has an attribute",
     "a resource pool": "read the log of the driver that publishes the pool's ResourceSlices",
-    "cannot allocate all claims": "wait for a pod to release its devices, or add some; compare "
-    "`decube get resourceslices` with `decube get resourceclaims -A`",
+    "cannot allocate all claims": _WAIT_STEP,
     "device class": "install the driver with its DeviceClass, or correct `deviceClassName`",
     "trying to allocate devices": "narrow the selectors of its claims, or drop a constraint",
     "not available on the node": "make room on the node of its shared claim, or use another claim",
@@ -70,21 +70,29 @@ def diagnose_claims_of_pod(view: UserScopedLister, pod: Pod) -> Iterator[Finding
             yield view.diagnose_missing_object(target)
         elif "allocation" not in claim.get("status", {}):
             claims[target] = claim
-    for target, claim in claims.items():
-        yield _diagnose_unallocated_claim(view, target, claim)
+    findings = [_diagnose_unallocated_claim(view, *item) for item in claims.items()]
+    # One claim that can never be allocated holds back the others.
+    yield from sorted(findings, key=lambda finding: finding.next_step == _WAIT_STEP)
 
 
 def _diagnose_unallocated_claim(
     view: UserScopedLister, target: DiagnosedObjectRef, claim: Object
 ) -> Finding:
-    requests = [request for _, request in device_requests_of(claim["spec"])]
-    needs = ", ".join(
-        f"{request.get('count', 'all')} of the class {request.get('deviceClassName')}"
-        for request in requests
-    )
-    message = f"has no devices: it asks for {needs}"
-    step = DEVICE_SCHEDULING_STEPS["cannot allocate all claims"]
+    requests = claim["spec"].get("devices", {}).get("requests") or ()
+    message = f"has no devices: it asks for {', '.join(map(_describe_request, requests))}"
     if view.may_read(kinds.RESOURCE_SLICES, "", "") and view.is_empty(kinds.RESOURCE_SLICES):
-        message += ", but no driver publishes any"
         step = "install the driver, or read the log of its pods"
-    return Finding(target, "NotAllocated", message, step)
+        return Finding(target, "NotAllocated", f"{message}, but no driver publishes any", step)
+    for request in requests:
+        exact = request.get("exactly")
+        if exact and (shortage := find_shortage(view, request["name"], exact)):
+            message += f", but {shortage.message}"
+            return Finding(target, "NotAllocated", message, shortage.next_step)
+    return Finding(target, "NotAllocated", message, _WAIT_STEP)
+
+
+def _describe_request(request: Object) -> str:
+    return " or ".join(
+        f"{alternative.get('count', 'all')} of the class {alternative.get('deviceClassName')}"
+        for alternative in request.get("firstAvailable") or [request.get("exactly", {})]
+    )

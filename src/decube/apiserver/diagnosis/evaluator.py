@@ -64,6 +64,7 @@ _REFERENCED_KINDS: Final = (
     kinds.RESOURCE_CLAIMS,
     kinds.RESOURCE_CLAIM_TEMPLATES,
     kinds.RESOURCE_SLICES,
+    kinds.DEVICE_CLASSES,
 )
 _KINDS_WITH_SELECTORS: Final = (
     kinds.SERVICES,

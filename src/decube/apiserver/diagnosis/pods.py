@@ -12,6 +12,7 @@ from decube.apiserver.diagnosis.cluster import (
     diagnose_pvc,
     lost_nodes_for_pod,
 )
+from decube.apiserver.diagnosis.device_supply import step_for_extended_resources
 from decube.apiserver.diagnosis.devices import (
     DEVICE_SCHEDULING_STEPS,
     diagnose_claims_of_pod,
@@ -187,6 +188,8 @@ def _diagnose_unscheduled_pod(view: UserScopedLister, pod: Pod) -> Finding | Non
     is_daemon = (owner := controller_of(pod)) and owner["kind"] == kinds.DAEMON_SETS.kind
     if is_daemon and "Insufficient" in detail and (node := pods.pinned_node_name(pod)):
         step = f"lower its requests, or move other pods away; see `decube describe node/{node}`"
+    if "Insufficient" in detail:
+        step = step_for_extended_resources(view, pod, detail) or step
     if "taint" in detail and "volume" not in detail.lower():
         step = _with_lost_nodes(step, lost_nodes_for_pod(view, pod))
     since = condition.get("lastTransitionTime") or ""
