@@ -10,6 +10,7 @@ import pytest
 from decube.doctor.checks import machine
 from decube.doctor.checks.cluster import check_server
 from decube.doctor.checks.network import is_proxied
+from decube.doctor.checks.problems import warnings_for_problems
 from decube.doctor.findings import Check, Result, run_checks
 from decube.doctor.redaction import Redactor
 from decube.doctor.target import Target
@@ -18,6 +19,7 @@ from decube.installation.server_list import prepare_first_server
 from decube.installation.steps import write_file
 from decube.installation.units import HEADER
 from decube.kit.errors import Unavailable
+from decube.model.problems import Problem
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -130,3 +132,18 @@ def test_the_updater_may_restart_after_a_plan(
     target = Target(layout=Layout(tmp_path), environment={})
     (result,) = machine._find_service_problems(target, UPDATER_UNIT)
     assert result.severity == severity
+
+
+def test_checks_that_fail_alike_share_one_warning() -> None:
+    """While the store was down, seven of them buried the error that named it."""
+    problems = [
+        Problem(
+            kind=kind, resource=resource, name=name, severity="warning", reason="A", message="fails"
+        )
+        for kind, resource in (("Check", "problems"), ("Pod", "pods"))
+        for name in ("a", "b")
+    ]
+    assert warnings_for_problems(problems) == [
+        Result("warning", message, "")
+        for message in ("Pod a: fails", "Pod b: fails", "Check a, b: fails")
+    ]

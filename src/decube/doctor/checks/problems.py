@@ -22,7 +22,7 @@ from decube.model.problems import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
     from decube.client.rest import RestClient
     from decube.doctor.target import Target
@@ -55,15 +55,31 @@ def check_workloads(target: Target) -> Iterator[Result]:
     except Unimplemented:
         yield Result("skipped", "the running server is too old to list its problems")
         return
-    results = [
-        Result("warning", f"{problem.subject}: {problem.message}", problem.next_step)
+    results = warnings_for_problems(
+        problem
         for problem in problems
         if (problem.source in _SOURCES or problem.reason in _SERVER_REASONS)
         and (problem.kind, problem.group) != ("Node", "")
-    ]
+    )
     if len(results) > _SHOWN_MAX:
         results[_SHOWN_MAX:] = [Result("warning", "there are more", "the web page lists them")]
     yield from ok_unless(results, "no workload, schedule or run needs attention")
+
+
+def warnings_for_problems(problems: Iterable[Problem]) -> list[Result]:
+    """Return a warning for each problem, but only one for all checks that failed alike."""
+    results = []
+    failed: dict[tuple[str, str], list[str]] = {}
+    for problem in problems:
+        if (problem.kind, problem.resource) == ("Check", "problems"):
+            failed.setdefault((problem.message, problem.next_step), []).append(problem.name)
+        else:
+            message = f"{problem.subject}: {problem.message}"
+            results.append(Result("warning", message, problem.next_step))
+    return results + [
+        Result("warning", f"Check {', '.join(names)}: {message}", next_step)
+        for (message, next_step), names in failed.items()
+    ]
 
 
 def check_external_etcd(client: RestClient) -> Iterator[Result]:
