@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 import structlog
 
-from decube.agent.node_state.lease import RENEW_INTERVAL_S, ensure_lease, new_lease, renew_lease
+from decube.agent.node_state.lease import RENEW_INTERVAL_S, Heartbeat
 from decube.agent.node_state.problems import NETWORK_UNAVAILABLE
 from decube.agent.node_status_builder import NodeStatusBuilder, new_condition_timestamps
 from decube.agent.runtime.node_features import read_runtime_handlers_and_features
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.informer import SharedInformer
     from decube.containers.client import ContainerRuntime
     from decube.kit.clock import Clock
-    from decube.kube.api import ContainerImage, Lease, Node, NodeAddress, NodeCondition, NodeStatus
+    from decube.kube.api import ContainerImage, Node, NodeAddress, NodeCondition, NodeStatus
 
 _NOT_READY_INTERVAL_S: Final = 0.5
 """The update interval while the runtime is not ready, as before the pod network is configured."""
@@ -79,7 +79,7 @@ class NodeStatusUpdater:
         self._reported_conditions: list[NodeCondition] | None = None
         self._reported_at_s = 0.0
         self._is_shutting_down = False
-        self._lease: Lease | None = None
+        self._heartbeat = Heartbeat(self._api, host.name)
         self._is_ready = self._was_ready = False
         self._is_registered = self._is_unschedulable = False
         self._written_conditions: list[NodeCondition] = []
@@ -178,7 +178,7 @@ class NodeStatusUpdater:
             except DecubeError as error:
                 if not failures:
                     _log.warning("cannot update the node's lease or status", error=error.message)
-                failures, self._lease = failures + 1, None
+                failures += 1
                 self._is_registered &= not isinstance(error, NotFound)
             await self._wait_for_next_status_update(failures)
 
@@ -203,11 +203,9 @@ class NodeStatusUpdater:
         self._logged = dict(self._problems.messages)
 
     async def _renew_lease(self) -> None:
-        name, now = self._host.name, self._clock.now()
-        lease = self._lease or await ensure_lease(self._api, new_lease(name, now))
-        if node := self._cached_node():  # The garbage collector deletes the Lease with its Node.
-            lease["metadata"]["ownerReferences"] = [node_owner_reference(node)]
-        self._lease = await renew_lease(self._api, lease, now)
+        # The garbage collector deletes the Lease with its Node.
+        owners = [node_owner_reference(node)] if (node := self._cached_node()) else []
+        await self._heartbeat.send(self._clock.now(), *owners)
 
     async def _sync_node_status(self) -> None:
         """Write the Node's status if it differs, or every five minutes.

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from decube.kit.errors import AlreadyExists
+from decube.kit.errors import AlreadyExists, Conflict, DecubeError, Exhausted, Unavailable
 from decube.kube.kinds import LEASES
 from decube.kube.metadata import name_of
 from decube.kube.namespaces import NODE_LEASE_NAMESPACE
 from decube.model.timestamps import rfc3339_micro
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
     from datetime import datetime
 
     from decube.client.kubernetes.client import KubernetesClient
@@ -50,5 +52,37 @@ async def ensure_lease(api: KubernetesClient, lease: Lease) -> Lease:
 
 async def renew_lease(api: KubernetesClient, lease: Lease, now: datetime) -> Lease:
     """Set `renewTime`, and return the updated Lease. Raises `DecubeError`."""
-    renewed: Lease = {**lease, "spec": {**lease["spec"], "renewTime": rfc3339_micro(now)}}
+    metadata = lease["metadata"].copy()
+    metadata.pop("managedFields", None)  # A third of the request. The server keeps its own.
+    spec = {**lease["spec"], "renewTime": rfc3339_micro(now)}
+    renewed = {**lease, "metadata": metadata, "spec": spec}
     return await api.update(LEASES, NODE_LEASE_NAMESPACE, name_of(lease), renewed)
+
+
+class Heartbeat:
+    """Renews a node's Lease, with one request also after an outage.
+
+    A retry that read the Lease first would triple the load on a server that is too slow already.
+    """
+
+    def __init__(self, api: KubernetesClient, node: str) -> None:
+        self._api = api
+        self._node = node
+        self._lease: Lease | None = None
+
+    async def send(self, now: datetime, *owners: OwnerReference) -> None:
+        """Renew the Lease, or create it. Raises `DecubeError`: `NotFound` if it was deleted."""
+        if self._lease is not None:
+            with suppress(Conflict):
+                return await self._renew(self._lease, now, owners)
+        lease = await ensure_lease(self._api, new_lease(self._node, now))
+        return await self._renew(lease, now, owners)
+
+    async def _renew(self, lease: Lease, now: datetime, owners: Sequence[OwnerReference]) -> None:
+        if owners:
+            lease["metadata"]["ownerReferences"] = list(owners)
+        try:
+            self._lease = await renew_lease(self._api, lease, now)
+        except DecubeError as error:
+            self._lease = lease if isinstance(error, (Exhausted, Unavailable)) else None
+            raise
