@@ -11,6 +11,7 @@ Infinity stands for no limit, and stays that in a sum.
 from __future__ import annotations
 
 import math
+import operator
 import os
 import struct
 import zlib
@@ -56,7 +57,7 @@ def add_to_minute(path: Path, minute: int, values: Values, *, is_summed: bool) -
         if (earlier := minutes[position]) is not None:
             if not is_summed:
                 return False
-            values = tuple(map(sum, zip(earlier, values, strict=True)))
+            values = add_up(earlier, values)
         minutes[position] = values
         _write_slot(descriptor, FINE, minute, values)
         _write_slot(descriptor, COARSE, quarter, consolidate(minutes) or values)
@@ -72,6 +73,11 @@ def read_ring(path: Path, ring: Ring, first: int, count: int) -> list[Values | N
             return _read_slots(file.fileno(), ring, first, count)
     except FileNotFoundError:
         return [None] * count
+
+
+def add_up(first: Values, second: Values) -> Values:
+    """Return the sums of two slots."""
+    return tuple(map(operator.add, first, second))
 
 
 def consolidate(slots: Sequence[Values | None]) -> Values | None:

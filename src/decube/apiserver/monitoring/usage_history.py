@@ -2,6 +2,8 @@
 
 A workload's minute is the sum of what the nodes report for it. The node's own minute is written
 first, and tells that its sample was counted: a repeated one is ignored, even after a crash.
+In a large cluster, the parts of workloads are added up in memory for half a minute, because a
+write for each pod would cost more than all else that its agent asks for. A restart loses them.
 All methods block, and one thread calls them.
 """
 
@@ -10,6 +12,7 @@ from __future__ import annotations
 import hashlib
 import math
 from collections import Counter
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.apiserver.monitoring.rings import (
@@ -18,13 +21,14 @@ from decube.apiserver.monitoring.rings import (
     FINE,
     Values,
     add_to_minute,
+    add_up,
     consolidate,
     read_ring,
 )
 from decube.kube.usage.history import BACKFILL_S_MAX, MINUTE_S
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterable, Mapping
     from pathlib import Path
 
     from decube.kit.clock import Clock
@@ -36,10 +40,18 @@ _FINE_RANGE_S_MAX: Final = 6 * 3600
 _POINTS_MAX: Final = 400
 _SETTLE_S: Final = 20
 """A minute is shown this long after its end, when all nodes have reported it."""
+_SETTLE_S_PER_NODE: Final = 0.008
+"""Agents spread their samples over this time."""
 _AHEAD_S_MAX: Final = 15 * 60
 _IDLE_S_MIN: Final = 15 * 60
 """A series that has had no sample for this long gives way to a new one."""
 _SWEEP_INTERVAL_S: Final = 60
+_UNBUFFERED_NODES_MAX: Final = 200
+_BUFFER_S: Final = 30
+_BUFFERED_MAX: Final = 20_000
+_amounts_of = attrgetter(
+    *(name.removesuffix("_peak") for name in FIELDS[: FIELDS.index("volumes")])
+)
 
 
 class Series(NamedTuple):
@@ -57,7 +69,7 @@ class Series(NamedTuple):
 class SeriesLimits(NamedTuple):
     """The most series: of nodes, of workloads, and of the workloads of one namespace."""
 
-    nodes: int = 1000
+    nodes: int = 5000
     workloads: int = 4000
     namespace: int = 1000
 
@@ -77,7 +89,9 @@ class UsageHistory:
         self._written_s = {name: written_s for written_s, name in files}
         """By the name of the file, the least recently written one first."""
         self._counts = Counter(map(_scope_of, self._written_s))
-        self._swept_s = -math.inf
+        self._swept_s = self._flushed_s = -math.inf
+        self._buffered: dict[tuple[Series, int], Values] = {}
+        """The sums of workloads that are not written yet, by series and minute."""
 
     def record(self, node: str, minute: int, own: Values, parts: Mapping[Series, Values]) -> None:
         """Record a node's minute and its parts of workloads, unless it is too old or known."""
@@ -90,7 +104,20 @@ class UsageHistory:
                 self._remove(name)
         if self._add(Series(NODES_SCOPE, node), minute, own, is_summed=False):
             for series, values in parts.items():
-                self._add(series, minute, values, is_summed=True)
+                earlier = self._buffered.get((series, minute))
+                self._buffered[series, minute] = add_up(earlier, values) if earlier else values
+        is_small = self._counts[_NODES_DIGEST] <= _UNBUFFERED_NODES_MAX
+        if (
+            is_small
+            or len(self._buffered) > _BUFFERED_MAX
+            or abs(now_s - self._flushed_s) > _BUFFER_S
+        ):
+            self._flushed_s = now_s
+            self._write_buffered(list(self._buffered))
+
+    def _write_buffered(self, keys: Iterable[tuple[Series, int]]) -> None:
+        for series, minute in keys:
+            self._add(series, minute, self._buffered.pop((series, minute)), is_summed=True)
 
     def _add(self, series: Series, minute: int, values: Values, *, is_summed: bool) -> bool:
         name = series.file_name
@@ -134,12 +161,14 @@ class UsageHistory:
 
     def read(self, series: Series, range_s: float) -> dict[str, Any]:
         """Return the times, and a list for each field, with None in gaps and for no limit."""
+        self._write_buffered([key for key in self._buffered if key[0] == series])
         ring = FINE if range_s <= _FINE_RANGE_S_MAX else COARSE
         slot_s, name = ring.step_minutes * MINUTE_S, series.file_name
         slots = math.ceil(range_s / slot_s)
         group = math.ceil(slots / _POINTS_MAX)
         points = math.ceil(slots / group)
-        first = (int(self._clock.unix_s() - _SETTLE_S) // (slot_s * group) + 1 - points) * group
+        settle_s = _SETTLE_S + _SETTLE_S_PER_NODE * self._counts[_NODES_DIGEST]
+        first = (int(self._clock.unix_s() - settle_s) // (slot_s * group) + 1 - points) * group
         read = read_ring(self._directory / name, ring, first, points * group)
         rows = [consolidate(read[start : start + group]) for start in range(0, len(read), group)]
         is_skipped = name not in self._written_s and self._is_full(name)
@@ -160,12 +189,8 @@ def to_values(
     usage: ResourceUsage, *, pods: int, volumes: float = 0, volumes_request: float = 0
 ) -> Values:
     """Return the slot of one minute, whose peaks are its values."""
-    others = {"pods": pods, "volumes": volumes, "volumes_request": volumes_request}
-    amounts = (
-        others[name] if name in others else getattr(usage, name.removesuffix("_peak"))
-        for name in FIELDS
-    )
-    return tuple(math.inf if amount is None else amount for amount in amounts)
+    amounts = (*_amounts_of(usage), volumes, volumes_request, pods)
+    return tuple([math.inf if amount is None else amount for amount in amounts])
 
 
 def _scope_of(file_name: str) -> str:

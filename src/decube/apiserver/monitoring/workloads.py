@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
 from typing import TYPE_CHECKING, Final
 
+from decube.apiserver.monitoring.rings import add_up
 from decube.apiserver.monitoring.usage_history import Series, to_values
 from decube.kube.kinds import JOBS, NAMESPACES, PERSISTENT_VOLUME_CLAIMS
 from decube.kube.metadata import uid_of
@@ -29,11 +29,13 @@ class WorkloadResolver:
 
     async def find_namespace_uid(self, name: str, pod_created_s: float | None = None) -> str:
         """Return a namespace's uid; "" if it is gone, or the pod was in an earlier one."""
+        uid, created_s = await self._find_namespace(name)
+        return "" if pod_created_s is not None and pod_created_s < created_s else uid
+
+    async def _find_namespace(self, name: str) -> tuple[str, float]:
+        """Return a namespace's uid, "" if it is gone, and the time of its creation."""
         namespace = await self._listers.get_from_cache_or_store(NAMESPACES, "", name)
-        if namespace is None:
-            return ""
-        is_earlier = pod_created_s is not None and pod_created_s < creation_time_s(namespace, 0)
-        return "" if is_earlier else uid_of(namespace)
+        return ("", 0) if namespace is None else (uid_of(namespace), creation_time_s(namespace, 0))
 
     async def resolve_cron_job(self, namespace: str, workload: str) -> str:
         """Return the CronJob of a Job, by its name if the Job is gone; any other workload as is."""
@@ -48,18 +50,24 @@ class WorkloadResolver:
 
     async def sum_by_workload(self, sample: NodeSample) -> dict[Series, Values]:
         """Return a node's part of each workload. A claim that its pods share counts once."""
-        rows: defaultdict[Series, list[Values]] = defaultdict(list)
+        sums: dict[Series, Values] = {}
         counted: set[tuple[Series, str]] = set()
+        names = {pod.namespace for pod in sample.pods}
+        namespaces = {name: await self._find_namespace(name) for name in names}
         for pod in sample.pods:
-            if not (scope := await self.find_namespace_uid(pod.namespace, pod.created_s)):
+            scope, created_s = namespaces[pod.namespace]
+            if not scope or pod.created_s < created_s:
                 continue
             series = Series(scope, await self.resolve_cron_job(pod.namespace, pod.workload))
-            claims = [claim for claim in pod.volumes if (series, claim) not in counted]
-            counted.update((series, claim) for claim in claims)
-            used = sum(pod.volumes[claim] for claim in claims)
-            size = sum([await self._requested_bytes(pod.namespace, claim) for claim in claims])
-            rows[series].append(to_values(pod.usage, pods=1, volumes=used, volumes_request=size))
-        return {series: tuple(map(sum, zip(*pods, strict=True))) for series, pods in rows.items()}
+            used = size = 0.0
+            for claim, used_bytes in pod.volumes.items():
+                if (series, claim) not in counted:
+                    counted.add((series, claim))
+                    used += used_bytes
+                    size += await self._requested_bytes(pod.namespace, claim)
+            values = to_values(pod.usage, pods=1, volumes=used, volumes_request=size)
+            sums[series] = add_up(sums[series], values) if series in sums else values
+        return sums
 
     async def _requested_bytes(self, namespace: str, name: str) -> int:
         kind = PERSISTENT_VOLUME_CLAIMS

@@ -53,6 +53,23 @@ def test_nodes_add_up_once_even_after_a_restart_and_gaps_stay(tmp_path: Path) ->
     assert (day["cpu"][-2:], day["cpu_peak"][-1]) == ([None, 2.75], 4)
 
 
+async def test_a_large_cluster_writes_a_workload_rarely_and_counts_every_node(
+    tmp_path: Path,
+) -> None:
+    server, file = Server(tmp_path), tmp_path / WEB.file_name
+    for node in range(1200):
+        server.report(str(node), 2, cpu=1)
+        if node == 500:
+            written = file.read_bytes()
+    assert file.read_bytes() == written
+    assert 1200 in server.read(600)["cpu"]
+    server.report("0", 3, cpu=1)
+    await server.clock.advance(31)
+    server.report("1", 3, cpu=1)
+    server.restart()
+    assert [*filter(None, server.read(600)["cpu"])] == [2, 1200]
+
+
 async def test_a_week_fits_in_a_fixed_size_and_older_samples_never_return(tmp_path: Path) -> None:
     server = Server(tmp_path)
     for day in range(20):
