@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 import structlog
 
 from decube.access.control import AlwaysOnGuard
-from decube.apiserver.http.limits import CONNECTION_LIMITS
+from decube.apiserver.http.limits import connection_limits
 from decube.apiserver.identity.cluster import ClusterIdentity
 from decube.apiserver.identity.files import CredentialFileWriter
 from decube.apiserver.identity.renewal import CertificateRenewer
@@ -189,7 +189,7 @@ class Orchestrator:
         node, certificate = self._node, self.certificates.serving
         budget = port_budget(node.settings, has_watches=True)
         options = ListenerOptions(
-            listen=self._listen, limits=CONNECTION_LIMITS, budget=budget, certificate=certificate
+            listen=self._listen, limits=connection_limits(), budget=budget, certificate=certificate
         )
         self.part.ledger.load(self.files.clients)
         api = PeerFileServer(

@@ -6,6 +6,7 @@ from collections import Counter
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.kit.process.open_files import open_file_limit
 from decube.kube.errors import StatusError
 from decube.kube.kinds import CONFIG_MAPS, SECRETS
 from decube.kube.node_users import NODE_USER_PREFIX
@@ -17,6 +18,8 @@ if TYPE_CHECKING:
     from decube.apiserver.http.request_info import ResourceRequest
 
 _RETRY_S: Final = 1
+_CONNECTIONS_MAX: Final = 40_000
+"""5,000 agents have three or four each, and twice as many while the server is slow."""
 
 
 class InFlightLimits(NamedTuple):
@@ -83,9 +86,11 @@ def is_optional_watch(user: str, target: ResourceRequest) -> bool:
     return is_volume_source and user.startswith(NODE_USER_PREFIX)
 
 
-CONNECTION_LIMITS: Final = ConnectionLimits(
-    timeout_s=60.0,
-    header_bytes_max=64 * 1024,
-    connections_max=20_000,
-    streamed_suffixes=(),
-)
+def connection_limits() -> ConnectionLimits:
+    """Return the limits of the port. Its connections leave descriptors for the store's files."""
+    return ConnectionLimits(
+        timeout_s=60.0,
+        header_bytes_max=64 * 1024,
+        connections_max=min(_CONNECTIONS_MAX, open_file_limit() * 19 // 20),
+        streamed_suffixes=(),
+    )

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.access.control import AccessControl
-from decube.apiserver.http.limits import CONNECTION_LIMITS
+from decube.apiserver.http.limits import connection_limits
 from decube.apiserver.identity.cluster import ClusterIdentity, derive_cluster_ca
 from decube.apiserver.identity.token_key import ISSUER, TokenSigningKey
 from decube.client.destination import ServerAddress
@@ -85,7 +85,7 @@ async def serve_api(
         part.api,
         ListenerOptions(
             listen=address,
-            limits=CONNECTION_LIMITS,
+            limits=connection_limits(),
             certificate=certificate,
             inherited_socket=api_socket,
         ),
