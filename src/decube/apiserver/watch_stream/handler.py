@@ -23,6 +23,7 @@ from decube.kube.kinds import NODES
 from decube.kube.watch_stream.messages import KEEPALIVE_S, StreamEvent, StreamRequest
 from decube.kube.watch_stream.views import VERSION_VIEW
 from decube.registry.cache.notifier import WatcherNotifier, WatcherWakeupQueue
+from decube.serving.rest.transport.connection import is_disconnected
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Iterable
@@ -41,11 +42,14 @@ _STREAMS_PER_NODE_MAX: Final = 2
 """A further one ends the oldest, which an agent has usually left without closing it."""
 _COPIES_MAX: Final = 8
 """Of a stream's watches with the content of one resource. Each buffers its initial events."""
+_LOAD_WAIT_S_MAX: Final = 35.0
+"""With `_CACHE_WAIT_S_MAX`, less than the minute for which an agent waits for the response."""
 _CACHE_WAIT_S_MAX: Final = 20.0
 _CACHE_RETRY_S: Final = 0.2
 _BACKLOG_BYTES_MAX: Final = 16 * 1024 * 1024
 _CHUNK_BYTES: Final = 64 * 1024
 _WATCHES_PER_ITERATION: Final = 32
+_STILL_READING: Final = "the server is still reading the store"
 _ENDED: Final = StreamEvent("ENDED").encode()
 
 
@@ -88,7 +92,8 @@ class WatchStreamHandler:
             for index, watch in enumerate(watches):
                 if index % _WATCHES_PER_ITERATION == 0:
                     await asyncio.sleep(0)
-                if stream.is_interrupted:
+                # An agent that has given up waiting is in the queue again.
+                if stream.is_interrupted or is_disconnected(request.scope):
                     break
                 stream.start_watch(index, watch, fresh)
         return ChunkedResponse(stream.chunks(), is_endless=True)
@@ -122,6 +127,13 @@ class WatchStreamHandler:
         Raises `StatusError` and `DecubeError`.
         """
         lagging, fresh = set(kinds), set()
+        # Without polling: after a restart, thousands of streams wait here while the pods load.
+        try:
+            async with asyncio.timeout(_LOAD_WAIT_S_MAX):
+                for watch_cache in [self._watch_caches.for_kind(kind) for kind in lagging]:
+                    await watch_cache.wait_until_synced()
+        except TimeoutError:
+            raise StatusError("ServiceUnavailable", _STILL_READING) from None
         with suppress(TimeoutError):
             async with asyncio.timeout(_CACHE_WAIT_S_MAX):
                 while lagging:
@@ -130,7 +142,7 @@ class WatchStreamHandler:
                         await asyncio.sleep(_CACHE_RETRY_S)
         is_loading = any(not self._watch_caches.for_kind(kind).has_synced for kind in lagging)
         if is_loading or (lagging and not fresh):  # Lists of all agents would make that worse.
-            raise StatusError("ServiceUnavailable", "the server is still reading the store")
+            raise StatusError("ServiceUnavailable", _STILL_READING)
         return fresh
 
 
