@@ -10,6 +10,7 @@ import asyncio
 import math
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+import msgspec
 import structlog
 from msgspec.structs import replace
 
@@ -77,7 +78,7 @@ async def report_resource_usage_periodically(
             previous = samples
             await observe(node)
             if unreported_s >= api.poll_interval_s(_INTERVAL_S):
-                await api.call("POST", NODE_REPORTS.path(), {"nodes": [node]})
+                await api.post_report(NODE_REPORTS.path(), msgspec.json.encode({"nodes": [node]}))
                 unreported_s = 0.0
         except DecubeError as error:
             _log.debug("cannot report resource usage", error=error.message)

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.client.http_connection import ConnectionPool, connect
 from decube.client.responses import decompress_body, failure_reason, unexpected_response
 from decube.client.tls import handshake_error
+from decube.kit.clock import SystemClock
 from decube.kit.errors import Unavailable
 from decube.kit.http.async_connections import route_request
 from decube.kit.http.messages import MalformedMessage, encode_request_head, is_success
@@ -25,9 +26,12 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     from decube.client.destination import Destination, ServerAddress
+    from decube.kit.clock import Clock
     from decube.kit.http.async_connections import Connection, Streams
 
 _IDLE_CONNECTIONS_MAX: Final = 256
+_SPARE_CONNECTION_S_MAX: Final = 8.0
+"""After a burst, or a slow server, thousands of agents must not keep all of its connections."""
 _STREAM_OPEN_TIMEOUT_S: Final = 60.0
 """Also a stream that may be idle forever, such as a log, sends its status at once."""
 _UNKNOWN_RESULT_HINT: Final = "it may have executed the request: check that before you repeat it"
@@ -57,10 +61,12 @@ class Response(NamedTuple):
 class HttpClient:
     """Sends requests to one server, or to the first reachable one of a failover list."""
 
-    def __init__(self, destination: Destination, *, repeats_writes: bool = True) -> None:
+    def __init__(
+        self, destination: Destination, *, repeats_writes: bool = True, clock: Clock | None = None
+    ) -> None:
         self._destination = destination
         self._repeats_writes = repeats_writes
-        self._pool = ConnectionPool(_IDLE_CONNECTIONS_MAX)
+        self._pool = ConnectionPool(_IDLE_CONNECTIONS_MAX, clock or SystemClock())
 
     async def send(self, request: Request, *, token: str, timeout_s: float) -> Response:
         """Send a request, and return the response whatever its status. Raises `Unavailable`."""
@@ -82,6 +88,23 @@ class HttpClient:
             # A connection keeps the certificate of its handshake, even after that has expired.
             self.close()
         return response
+
+    async def send_to(
+        self, server: ServerAddress, request: Request, *, token: str, timeout_s: float
+    ) -> Response:
+        """Like `send`, to one server of the failover list, and without changing their order.
+
+        Uses an idle connection to that server if there is one, and keeps no new one.
+        """
+        destination = self._destination._replace(host=server.host, port=server.port, failover=None)
+        message = encode_request(destination, request, token)
+        with translate_errors(Address(*server)):
+            async with asyncio.timeout(timeout_s):
+                if idle := self._pool.take(server):
+                    with suppress(OSError, EOFError):
+                        return await self._send_and_release(idle, server, message)
+                with closing(await connect(destination)) as connection:
+                    return await self._send_and_release(connection, server, message)
 
     @asynccontextmanager
     async def stream(
@@ -211,6 +234,7 @@ class HttpClient:
             return Response(connection.status, decompress_body(body, encoding), warnings)
         finally:
             self._pool.release(connection, server)
+            self._pool.close_idle_connections(_SPARE_CONNECTION_S_MAX)
 
     async def _read_chunks(
         self, connection: Connection, idle_timeout_s: float

@@ -48,10 +48,12 @@ class ConnectionPool:
 
     def close_idle_connections(self, idle_s_max: float = 0) -> None:
         """Close the connections that have been idle for some time, by default all."""
-        for connection, (_, since_s) in list(self._idle.items()):
-            if self._now_s() - since_s >= idle_s_max:
-                self._remove(connection)
-                connection.close()
+        while self._idle:
+            connection, (_, since_s) = next(iter(self._idle.items()))  # the longest idle
+            if self._now_s() - since_s < idle_s_max:
+                return
+            self._remove(connection)
+            connection.close()
 
     def _remove(self, connection: Connection) -> None:
         self._idle.pop(connection, None)

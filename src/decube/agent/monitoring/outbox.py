@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 import structlog
 
-from decube.client.kubernetes.client import KubernetesClient
 from decube.kit.errors import DecubeError, Invalid, NotFound, TooLarge
 from decube.kit.files import replace_file
 from decube.kit.tasks import cancel_and_wait, wait_at_most
@@ -26,6 +25,7 @@ if TYPE_CHECKING:
 
     from decube.agent.api_servers import ApiServerAddressTracker
     from decube.client.destination import ServerAddress
+    from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
 
 OUTBOX_DIRECTORY: Final = "outbox"
@@ -88,7 +88,10 @@ class Outbox:
                     (self._directory / str(key)).unlink()
 
     async def run(
-        self, servers: ApiServerAddressTracker, jitter_s: Callable[[], float] = lambda: 0.0
+        self,
+        api: KubernetesClient,
+        servers: ApiServerAddressTracker,
+        jitter_s: Callable[[], float] = lambda: 0.0,
     ) -> None:
         """Deliver to the servers as they come and go, until cancelled.
 
@@ -109,31 +112,18 @@ class Outbox:
                     if address not in addresses:
                         await cancel_and_wait(senders.pop(address))
                 for address in addresses - senders.keys():
-                    delivery = self._deliver_to_server(servers, address, jitter_s)
+                    delivery = self._deliver_to_server(api, address, jitter_s)
                     senders[address] = asyncio.create_task(delivery, name="agent-outbox")
         finally:
             await cancel_and_wait(*senders.values())
 
     async def _deliver_to_server(
-        self,
-        servers: ApiServerAddressTracker,
-        address: ServerAddress,
-        jitter_s: Callable[[], float],
+        self, api: KubernetesClient, address: ServerAddress, jitter_s: Callable[[], float]
     ) -> None:
-        config = servers.client_config
-        destination = config.destination._replace(
-            host=address.host, port=address.port, failover=None
-        )
-
         async def post(body: bytes) -> None:
             if delay_s := jitter_s():
                 await self._clock.sleep(delay_s)
-            # Reports are rare, and an idle connection would cost each server memory.
-            api = KubernetesClient(config._replace(destination=destination))
-            try:
-                await api.call("POST", self._path, msgspec.Raw(body))
-            finally:
-                api.close()
+            await api.post_report(self._path, body, address)
 
         delivered: set[int] = set()
         wakeup = asyncio.Event()

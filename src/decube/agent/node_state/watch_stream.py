@@ -63,6 +63,7 @@ class WatchStream:
     """The `WatchMultiplexer` of an agent. Its watches get events while `run` runs."""
 
     def __init__(self, api: KubernetesClient, node: str) -> None:
+        self.is_interrupted = False
         self._api = api
         self._path = watch_stream_path(node)
         self._watches: list[_Watch] = []
@@ -71,7 +72,6 @@ class WatchStream:
         self._deadline: asyncio.Timeout | None = None
         """Ends the current stream. Set once all its watches are synced."""
         self._spread_s = 0.0
-        self._is_interrupted = False
 
     def reconnection_jitter_s(self) -> float:
         """Return a random delay, so that the agents of a large cluster do not return at once."""
@@ -114,6 +114,7 @@ class WatchStream:
         """Keep a stream with the current watches open until cancelled."""
         while True:
             if not self._open_watches():
+                self.is_interrupted = False
                 await self._has_new_watches.wait()
             await asyncio.sleep(_GATHER_S)
             self._has_new_watches.clear()
@@ -125,9 +126,9 @@ class WatchStream:
             try:
                 await self._stream(watches)
             except DecubeError as error:
-                if not self._is_interrupted:
+                if not self.is_interrupted:
                     _log.warning("watch is interrupted", resource="all", error=str(error))
-                self._is_interrupted = True
+                self.is_interrupted = True
                 for watch in self._open_watches():
                     watch.on_error(error)
                 await asyncio.sleep(_RETRY_S + self.reconnection_jitter_s())
@@ -144,6 +145,8 @@ class WatchStream:
                 raise error_from_response(response.status, response.body)
             if response.status != HTTPStatus.OK:
                 # An earlier release, or an error that each informer has to see for itself.
+                if response.status == HTTPStatus.NOT_FOUND:
+                    self._spread_s = 0.0  # After a rollback: that server reads no gzip.
                 for watch in watches:
                     watch.end()
                 return
@@ -178,7 +181,7 @@ class WatchStream:
 
     def _mark_stream_synced(self, deadline: asyncio.Timeout) -> None:
         """Allow a new stream. Earlier, a series of new pods could starve the last watches."""
-        self._is_interrupted, self._deadline = False, deadline
+        self.is_interrupted, self._deadline = False, deadline
         if self._has_new_watches.is_set():
             self._request_new_stream()
 

@@ -168,7 +168,7 @@ class ProjectedVolumeManager:
         """Watch the sources and rewrite stale volumes until cancelled. Raises `Unauthenticated`."""
         running: dict[Hashable, asyncio.Task[None]] = {}
         backoff = Backoff(_RETRY_BACKOFF)
-        resync_at_s = self._clock.monotonic_s() + _RESYNC_INTERVAL_S
+        resynced_s = self._clock.monotonic_s()
         async with asyncio.TaskGroup() as tasks:
             while True:
                 self._needs_sync.clear()
@@ -177,8 +177,8 @@ class ProjectedVolumeManager:
                     running.pop(source).cancel()
                 for source in needed.keys() - running.keys():
                     running[source] = tasks.create_task(needed[source](), name="volume-source")
-                if is_resync := self._clock.monotonic_s() >= resync_at_s:
-                    resync_at_s = self._clock.monotonic_s() + _RESYNC_INTERVAL_S
+                if is_resync := self._clock.monotonic_s() - resynced_s >= self._resync_interval_s:
+                    resynced_s = self._clock.monotonic_s()
                 for volume in self._all_volumes():
                     volume.is_stale = (
                         volume.is_stale or is_resync or self._needs_token_refresh(volume)
@@ -188,6 +188,10 @@ class ProjectedVolumeManager:
                     await wait_at_most(self._needs_sync.wait(), _TOKEN_CHECK_INTERVAL_S)
                 else:
                     await wait_at_most(self._needs_sync.wait(), backoff.next_delay_s())
+
+    @property
+    def _resync_interval_s(self) -> float:
+        return self._api.poll_interval_s(_RESYNC_INTERVAL_S)
 
     async def renew_credentials(self) -> None:
         """Write new tokens, with the CAs next to them. Raises `Unavailable` if a write fails."""
@@ -263,8 +267,8 @@ class ProjectedVolumeManager:
                 volume.unwatched_sources.add(source)
                 message = (
                     f'volume "{volume.spec["name"]}" follows changes only every '
-                    f"{_RESYNC_INTERVAL_S / 60:.0f} minutes, because the server rejects the watch "
-                    f"of its {source.kind.kind}: {error.message}"
+                    f"{self._resync_interval_s / 60:.0f} minutes, because the server rejects the "
+                    f"watch of its {source.kind.kind}: {error.message}"
                 )
                 self._events.record_pod_event(volume.pod, "FailedWatch", message, is_warning=True)
 

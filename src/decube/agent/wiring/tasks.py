@@ -121,10 +121,13 @@ def _monitoring_tasks(agent: AgentComponents) -> dict[str, Loop]:
             history.observe,
         ),
         "usage-history": partial(
-            history.outbox.run, agent.servers, lambda: 2 * agent.watches.reconnection_jitter_s()
+            history.outbox.run,
+            agent.api,
+            agent.servers,
+            lambda: 2 * agent.watches.reconnection_jitter_s(),
         ),
         "disk-usage": history.measure_disks_periodically,
-        "last-logs": partial(agent.node.last_logs.outbox.run, agent.servers),
+        "last-logs": partial(agent.node.last_logs.outbox.run, agent.api, agent.servers),
     }
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import zlib
+from functools import lru_cache
 from hashlib import sha256
 from typing import TYPE_CHECKING, Final
 
@@ -9,16 +11,20 @@ import msgspec
 
 from decube.apiserver.http.request_info import ResourceRequest
 from decube.apiserver.http.responses import Response, json_response
+from decube.kit.http.negotiation import GZIP_WINDOW_BITS, accepts_gzip
 from decube.kube.kinds import NODES
 from decube.model.reserved_addresses import ReservedAddressSet
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from decube.apiserver.auth.access_control import ApiServerAccessControl
     from decube.apiserver.http.request import ApiRequest
     from decube.model.virtual_addresses import VirtualAddressConfig
     from decube.registry.reserved_addresses import ReservedAddressLister
 
 _VERSION_LENGTH: Final = 16
+_UNCOMPRESSED_BYTES_MAX: Final = 2048
 
 
 class ReservedAddressHandler:
@@ -46,11 +52,25 @@ class ReservedAddressHandler:
                 self._reserved, encoded = reserved, msgspec.json.encode(reserved.fields)
                 self._version = sha256(encoded).hexdigest()[:_VERSION_LENGTH]
                 self._encoded_fields = _split_fields(encoded)
-        is_known = request.query.get("version") == self._version
-        fields: dict[str, object] = {} if is_known else {**self._encoded_fields}
+        if request.query.get("version") == self._version:
+            return json_response(self._body_with({}))
+        content = msgspec.json.encode(self._body_with(self._encoded_fields))
+        if len(content) < _UNCOMPRESSED_BYTES_MAX or not accepts_gzip(
+            request.header(b"accept-encoding")
+        ):
+            return Response(200, content)
+        return Response(200, _compress(content), headers=[(b"content-encoding", b"gzip")])
+
+    def _body_with(self, fields: Mapping[str, object]) -> dict[str, object]:
+        body = {"version": self._version, **fields}
         if self.virtual_addresses:
-            fields["virtualAddresses"] = msgspec.to_builtins(self.virtual_addresses)
-        return json_response({"version": self._version, **fields})
+            body["virtualAddresses"] = msgspec.to_builtins(self.virtual_addresses)
+        return body
+
+
+@lru_cache(1)
+def _compress(content: bytes) -> bytes:
+    return zlib.compress(content, wbits=GZIP_WINDOW_BITS)
 
 
 def _split_fields(encoded: bytes) -> dict[str, msgspec.Raw]:

@@ -102,10 +102,11 @@ class MonitoringHandler:
         """Authorize and serve a request. Raises `StatusError`."""
         if request.method == "POST" and request.path in (USAGE_PATH, DELETED_PODS_PATH):
             self._authorize(user, request, ResourceRequest(NODE_REPORTS, "create"))
+            content = await request.read_report()
             if request.path == USAGE_PATH:
-                await self._record_samples(user, _decode(await request.read_body(), SampleList))
+                await self._record_samples(user, _decode(content, SampleList))
             else:
-                await self._record_pod(user, _decode(await request.read_body(), DeletedPodReport))
+                await self._record_pod(user, _decode(content, DeletedPodReport))
             self._disk_problem = ""
             return json_response(success_status(), _CREATED)
         if request.method != "GET":

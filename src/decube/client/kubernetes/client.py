@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 import ssl
+import zlib
 from contextlib import asynccontextmanager
 from functools import partial
 from http import HTTPStatus
@@ -17,11 +18,13 @@ from decube.client.kubernetes.errors import error_from_response, error_from_stat
 from decube.client.kubernetes.warning_headers import parse_warnings
 from decube.kit.errors import Unavailable
 from decube.kit.http.messages import is_success
+from decube.kit.http.negotiation import GZIP_WINDOW_BITS
 
 if TYPE_CHECKING:
     import builtins
     from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
 
+    from decube.client.destination import ServerAddress
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.client.kubernetes.multiplexer import WatchMultiplexer
     from decube.client.kubernetes.resource import TypedResource
@@ -201,9 +204,34 @@ class KubernetesClient:
             raise error_from_response(response.status, response.body)
         return msgspec.json.decode(response.body)
 
-    async def send(self, request: Request) -> Response:
-        """Send a request with the client's credentials, and return the raw response."""
-        send = partial(self._http.send, token=self._token, timeout_s=self._timeout_s)
+    async def post_report(
+        self, path: str, content: bytes, server: ServerAddress | None = None
+    ) -> None:
+        """Post an agent's report, which is JSON.
+
+        In a large cluster it is compressed, and gives way to the streams after a restart.
+        """
+        request = Request("POST", path, content)
+        # Only a server that reads gzip asks for longer intervals.
+        if self.multiplexer is not None and self.poll_interval_s(1) > 1:
+            if self.multiplexer.is_interrupted:
+                raise Unavailable("the stream of watches is interrupted")
+            compressed = zlib.compress(content, wbits=GZIP_WINDOW_BITS)
+            request = request._replace(body=compressed, headers=(("content-encoding", "gzip"),))
+        response = await self.send(request, server)
+        if not is_success(response.status):
+            raise error_from_response(response.status, response.body)
+
+    async def send(self, request: Request, server: ServerAddress | None = None) -> Response:
+        """Send a request with the client's credentials, and return the raw response.
+
+        With `server`, it goes only to that one of the failover list.
+        """
+        send = partial(
+            self._http.send if server is None else partial(self._http.send_to, server),
+            token=self._token,
+            timeout_s=self._timeout_s,
+        )
         sent = await self._add_credentials(request)
         response = await send(sent)
         if self._drop_rejected_credentials(sent, response):

@@ -23,6 +23,11 @@ class WatchSelection(NamedTuple):
 class WatchMultiplexer(Protocol):
     """Carries many watches in one stream, and reconnects on its own."""
 
+    @property
+    def is_interrupted(self) -> bool:
+        """Whether the stream has broken, and has not caught up again."""
+        ...
+
     def follow(
         self,
         selection: WatchSelection,
