@@ -6,6 +6,7 @@ import asyncio
 import gc
 import json
 import os
+import ssl
 import time
 from collections import defaultdict
 from contextlib import closing
@@ -33,8 +34,9 @@ from decube.kube.kinds import CONFIG_MAPS, EVENTS, NODES, PODS, SERVICES
 from decube.kube.metadata import name_of
 from decube.kube.networks import RESERVED_ADDRESSES_PATH
 from decube.kube.nodes import ready_condition_status
+from tools.bench.crowd import loop_ms
 from tools.bench.figures import MET, MISSED, Bench, Section, Sizes, amount, table
-from tools.bench.planes import Plane
+from tools.bench.planes import KUBECTL, Plane
 from tools.bench.replayed_agent import ReplayedAgent, Totals, node_object
 
 if TYPE_CHECKING:
@@ -49,7 +51,8 @@ ConfigMap, and every 100 have a Service. There is no NetworkPolicy. A pod counts
 agent has read the ConfigMap, so the time of a container runtime is not included. Traffic is that of
 both directions, with the headers of TLS and TCP. Latencies include the delays of the replaying
 process. Where it sends less than 100 % of the heartbeats, idle CPU and traffic are extrapolated to
-100 %. The restart is a `kill -9`. Single runs. Targets are for 5,000 agents and 150,000 pods."""
+100 %. A restart is a `kill -9`. After it, the agents' TLS handshakes take turns on one core, which
+real agents do not. Single runs. Targets are for 5,000 agents and 150,000 pods."""
 IDLE_S: Final = 30
 WARM_UP_S: Final = 10
 PODS_PER_APP: Final = 100
@@ -64,6 +67,7 @@ TARGETS: Final = {
     "p99 of the slowest kind of request, s": 1,
     "p99 of a pod's start, s": 5,
     f"slowest of {LISTS} lists of all pods, s": 30,
+    "restart without pods: s until all agents are back": 60,
     "restart: s until all agents are back": 60,
     "nodes that were marked as lost": 0,
 }
@@ -139,6 +143,8 @@ async def node_config(
     private = key.private_bytes(
         pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
+    # This only saves the client's time: the server does the same work.
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     load_pem_pair(context, issued["certificate"].encode(), private)
     return config._replace(destination=config.destination._replace(context=context), token="")
 
@@ -162,6 +168,7 @@ class Fleet:
             await self._create_nodes(nodes)
             await self._open_streams()
             await self._measure_idle("idle without pods")
+            await self._measure_restart("restart without pods")
             await self._stop("reports")
             await self._create_pods(nodes * pods_per_node)
             counts["errors"] = 0
@@ -169,7 +176,8 @@ class Fleet:
             self._record("open files of the server per agent", self._open_files() / nodes)
             self._record("memory of the server, MiB", self._plane().memory_mib())
             await self._measure_requests()
-            await self._measure_restart()
+            await self._measure_restart("restart")
+            await self._count_lost_nodes()
             self._record("watches that the stream did not carry", counts["rejected watches"])
         finally:
             await self._stop(*self._tasks)
@@ -204,8 +212,8 @@ class Fleet:
     async def _create_nodes(self, nodes: int) -> None:
         async def create_agent(number: int) -> None:
             config = await node_config(self._admin, of_admin, ca.decode(), f"node-{number}")
-            agent = agents[number] = ReplayedAgent(config, f"node-{number}", number, self._totals)
-            await self._admin.create(NODES, "", node_object(agent.name, number))
+            node = await self._admin.create(NODES, "", node_object(f"node-{number}", number))
+            agent = agents[number] = ReplayedAgent(config, node, number, self._totals)
             self._start("heartbeats", agent.run_heartbeats())
 
         of_admin = load_client_config(self._server.kubeconfig)
@@ -249,8 +257,10 @@ class Fleet:
             digests.digests.clear()
         await self._open_streams()
         self._record("MB of events for a new agent", self._totals.counts["first bytes"] / 1e6)
-        addresses = await self._admin.send(Request("GET", RESERVED_ADDRESSES_PATH))
-        self._record("kB for each agent after a node has joined", len(addresses.body) / 1e3)
+        request = Request("GET", RESERVED_ADDRESSES_PATH, headers=(("accept-encoding", "gzip"),))
+        async with self._admin.stream(request, WAIT_S_MAX) as (_, chunks):
+            size_bytes = sum([len(chunk) async for chunk in chunks])
+        self._record("kB for each agent after a node has joined", size_bytes / 1e3)
 
     async def _create_app(self, app: str) -> None:
         await self._admin.create(CONFIG_MAPS, "default", {"metadata": {"name": app}})
@@ -265,6 +275,8 @@ class Fleet:
                 await asyncio.sleep(3)
 
     async def _measure_idle(self, title: str) -> None:
+        gc.collect()
+        gc.freeze()  # A collection of all agents' objects would count as the server's latency.
         plane, count, latencies_s = self._plane(), len(self._agents), self._totals.latencies_s
         for agent in self._agents:
             self._start("reports", agent.run_reports())
@@ -317,23 +329,36 @@ class Fleet:
         self._record("p99 of the slowest kind of request, s", slowest_s)
         for _ in range(LISTS):
             with totals.timing("list"):
-                async for _page in self._admin.pages(PODS.path(), {}):
-                    pass
+                await self._list_all_pods()
         self._record(f"slowest of {LISTS} lists of all pods, s", max(totals.latencies_s["list"]))
         self._record("failed requests", totals.counts["errors"])
 
-    async def _measure_restart(self) -> None:
+    async def _list_all_pods(self) -> None:
+        """In one response, and by another process: decoding it here would delay all agents."""
+        kubectl = await asyncio.create_subprocess_exec(
+            *(KUBECTL, "get", "--raw", PODS.path()),
+            env=self._server.client_environment(),
+            stdout=asyncio.subprocess.DEVNULL,
+        )
+        if await kubectl.wait():
+            raise RuntimeError("kubectl cannot list the pods")
+
+    async def _measure_restart(self, title: str) -> None:
         counts, agents = self._totals.counts, self._agents
         before, begun_s = counts["event bytes"], time.monotonic()
+        gc.disable()  # Collecting the broken connections would take a tenth of the time.
         self._server.kill()
-        await self._until(lambda: not any(agent.is_synced for agent in agents))
-        started_s = time.monotonic()
+        killed_s = time.monotonic()
         await asyncio.to_thread(self._server.ensure_started)
-        self._record("restart: s until the server is ready", time.monotonic() - begun_s)
-        await self._until(lambda: all(a.is_synced and a.heartbeat_s > started_s for a in agents))
-        self._record("restart: s until all agents are back", time.monotonic() - begun_s)
-        self._record("restart: CPU s until then", self._plane().cpu_s())
-        self._record("restart: MB of events", (counts["event bytes"] - before) / 1e6)
+        self._record(f"{title}: s until the server is ready", time.monotonic() - begun_s)
+        await self._until(lambda: all(agent.is_back_since(killed_s) for agent in agents))
+        self._record(f"{title}: s until all agents are back", time.monotonic() - begun_s)
+        self._record(f"{title}: CPU s until then", self._plane().cpu_s())
+        self._record(f"{title}: of these in the event loop", loop_ms(self._server.pid) / 1e3)
+        self._record(f"{title}: MB of events", (counts["event bytes"] - before) / 1e6)
+        gc.enable()
+
+    async def _count_lost_nodes(self) -> None:
         self._record("load average of the machine", os.getloadavg()[0])
         await asyncio.sleep(WARM_UP_S)  # The node monitor acts on a cache that can lag.
         events, _ = await self._admin.list(EVENTS, {"fieldSelector": "reason=NodeNotReady"})
@@ -345,7 +370,8 @@ class Fleet:
 
 def _ignore_broken_connection(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
     """Keep uvloop from logging thousands of them. Their requests count as failed."""
-    if context["message"] != "Fatal error on SSL protocol":
+    is_reset = isinstance(context.get("exception"), ConnectionResetError)
+    if context["message"] != "Fatal error on SSL protocol" and not is_reset:
         loop.default_exception_handler(context)
 
 

@@ -17,9 +17,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from decube.agent.node_state.lease import RENEW_INTERVAL_S, ensure_lease, new_lease, renew_lease
+from decube.agent.node_state.lease import RENEW_INTERVAL_S, Heartbeat
 from decube.agent.node_state.pod_status import patch_pod_status
 from decube.agent.simulation.nodes import SimulatedNodeTemplate, new_node
+from decube.client.destination import FailoverList, ServerAddress
 from decube.client.http_client import Request, split_lines
 from decube.client.kubernetes.client import KubernetesClient
 from decube.kit.clock import SystemClock
@@ -28,10 +29,20 @@ from decube.kit.http.messages import is_success
 from decube.kit.tasks import run_all
 from decube.kube.kinds import CONFIG_MAPS, NODES
 from decube.kube.local_volumes import NODE_LABEL
+from decube.kube.metadata import name_of
 from decube.kube.networks import RESERVED_ADDRESSES_PATH
+from decube.kube.nodes import node_owner_reference
 from decube.kube.pod_tunnel import TUNNEL_CONFIG_MAP
-from decube.kube.usage.history import USAGE_PATH
+from decube.kube.usage.history import (
+    USAGE_PATH,
+    NodeSample,
+    PodSample,
+    ResourceUsage,
+    SampleList,
+    creation_time_s,
+)
 from decube.kube.usage.kinds import NODE_REPORTS
+from decube.kube.usage.reports import ContainerUsage, NodeUsage, PodUsage
 from decube.kube.watch_stream.messages import (
     DigestSet,
     StreamEvent,
@@ -46,7 +57,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Iterator
 
     from decube.client.kubernetes.kubeconfig import ClientConfig
-    from decube.kube.api import Lease, Node, Pod
+    from decube.kube.api import Node, Pod
 
 SHARED_WATCHES: Final = (
     WatchSpec("nodes", "peer"),
@@ -73,6 +84,15 @@ class Totals:
     mounts_volumes: bool = True
     """Whether the agent of a new pod reads its ConfigMap, and opens a stream that watches it."""
     shared: list[DigestSet] = field(default_factory=lambda: [DigestSet() for _ in SHARED_WATCHES])
+    _turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+    async def wait_for_turn(self) -> None:
+        """Let only one agent reconnect in each iteration of the event loop.
+
+        A real agent has a CPU for its TLS handshake. Thousands on one core would all time out.
+        """
+        async with self._turn:
+            await asyncio.sleep(0)
 
     @contextmanager
     def timing(self, kind: str) -> Iterator[None]:
@@ -114,14 +134,20 @@ def node_object(name: str, number: int) -> Node:
 class ReplayedAgent:
     """The agent of one node. It reports each new pod as running at once."""
 
-    def __init__(self, config: ClientConfig, name: str, number: int, totals: Totals) -> None:
-        self.api = KubernetesClient(config)
+    def __init__(self, config: ClientConfig, node: Node, number: int, totals: Totals) -> None:
+        name = name_of(node)
+        self._server = ServerAddress(config.destination.host, config.destination.port or 0)
+        destination = config.destination._replace(failover=FailoverList([self._server]))
+        self.api = KubernetesClient(config._replace(destination=destination))
+        self.api.multiplexer = self  # type: ignore[assignment] - as far as reports need one
         self.name = name
         self.is_synced = False
-        self.heartbeat_s = 0.0
+        self._opened_s = self._heartbeat_s = 0.0
         self._config, self._number, self._totals = config, number, totals
-        self._lease: Lease | None = None
-        self._pods: set[str] = set()
+        self._heartbeat = Heartbeat(self.api.with_timeout(_HEARTBEAT_TIMEOUT_S), name)
+        self._owner = node_owner_reference(node)
+        self._pods: dict[str, float] = {}
+        """The time of each one's creation, by its name."""
         self._config_maps: list[str] = []
         self._digests = dict(zip(SHARED_WATCHES, totals.shared, strict=True))
         self._pending: asyncio.Queue[Pod] = asyncio.Queue()
@@ -129,16 +155,29 @@ class ReplayedAgent:
         self._deadline: asyncio.Timeout | None = None
         self._reserved_version = ""
 
+    def poll_interval_s(self, usual_s: float) -> float:
+        """Return the interval of a periodic request, as the agent's `WatchStream` does."""
+        return stretch_interval_s(usual_s, self._spread_s)
+
+    @property
+    def is_interrupted(self) -> bool:
+        """Whether the stream has yet to come back."""
+        return not self.is_synced
+
+    def is_back_since(self, time_s: float) -> bool:
+        """Return whether a later heartbeat has succeeded, and a later stream is in sync."""
+        return self.is_synced and min(self._opened_s, self._heartbeat_s) > time_s
+
     def reports(self) -> dict[Callable[[], Awaitable[None]], float]:
         """Return each periodic request besides the heartbeat, with its interval in seconds."""
         reports = {
-            self._report_usage: stretch_interval_s(10, self._spread_s),
-            self.fetch_reserved_addresses: stretch_interval_s(10, self._spread_s),
+            self._report_usage: self.poll_interval_s(10),
+            self.fetch_reserved_addresses: self.poll_interval_s(10),
             self._report_history: 60,
             self._report_status: 300,
         }
         if self._config_maps:
-            reports[self._read_volume] = _VOLUME_RESYNC_S / len(self._pods)
+            reports[self._read_volume] = self.poll_interval_s(_VOLUME_RESYNC_S) / len(self._pods)
         return reports
 
     async def run_heartbeats(self) -> None:
@@ -166,27 +205,26 @@ class ReplayedAgent:
                 self._totals.counts["errors"] += 1
                 if send == self.renew_lease:
                     await asyncio.sleep(3 + self._jitter_s() / 2)
+                    await self._totals.wait_for_turn()
                     continue
             await asyncio.sleep(interval_s)
 
     async def renew_lease(self) -> None:
         """Send a heartbeat."""
-        lease, self._lease, api = self._lease, None, self.api.with_timeout(_HEARTBEAT_TIMEOUT_S)
-        lease = lease or await ensure_lease(api, new_lease(self.name, _CLOCK.now()))
-        self._lease = await renew_lease(api, lease, _CLOCK.now())
-        self.heartbeat_s = time.monotonic()
+        sent_s = time.monotonic()
+        await self._heartbeat.send(_CLOCK.now(), self._owner)
+        self._heartbeat_s = sent_s
 
     async def _read_volume(self) -> None:
         await self.api.get(CONFIG_MAPS, "default", random.choice(self._config_maps))  # noqa: S311
 
     async def _report_usage(self) -> None:
-        usage = {"cpuNanoCores": 12_345_678, "memoryBytes": 123_456_789}
-        containers = [{"name": "main", **usage}]
-        pods = [
-            {"namespace": "default", "name": pod, "containers": containers} for pod in self._pods
-        ]
-        node = {"name": self.name, "windowSeconds": 10, "pods": pods, **usage}
-        await self.api.call("POST", NODE_REPORTS.path(), {"nodes": [node]})
+        pods = tuple(
+            PodUsage("default", pod, (ContainerUsage(name="main", **_random_usage()),))
+            for pod in self._pods
+        )
+        node = NodeUsage(name=self.name, window_seconds=10, pods=pods, **_random_usage())
+        await self.api.post_report(NODE_REPORTS.path(), msgspec.json.encode({"nodes": [node]}))
 
     async def fetch_reserved_addresses(self) -> None:
         """Ask for the set, which the server sends only if it has changed."""
@@ -196,23 +234,16 @@ class ReplayedAgent:
             self._reserved_version = msgspec.json.decode(response.body, type=_Versioned).version
 
     async def _report_history(self) -> None:
-        usage = {"cpu": 0.012, "memory": 123_456_789, "disk": 4096}
-        workloads = (f"Deployment/{pod.rpartition('-')[0]}" for pod in self._pods)
-        pods = [
-            {"namespace": "default", "workload": name, "created_s": 1, "usage": usage}
-            for name in workloads
-        ]
-        sample = {
-            "node": self.name,
-            "minute": int(_CLOCK.unix_s() // 60),
-            "usage": usage,
-            "pods": pods,
-        }
-        api = KubernetesClient(self._config)
-        try:
-            await api.call("POST", USAGE_PATH, {"samples": [sample]})
-        finally:
-            api.close()
+        now_s = _CLOCK.unix_s()
+        pods = tuple(
+            PodSample(
+                "default", f"Deployment/{pod.rpartition('-')[0]}", created_s, _random_minute()
+            )
+            for pod, created_s in self._pods.items()
+        )
+        sample = NodeSample(self.name, int(now_s // 60), _random_minute(), pods)
+        content = msgspec.json.encode(SampleList((sample,)))
+        await self.api.post_report(USAGE_PATH, content, self._server)
 
     async def _report_status(self) -> None:
         status: dict[str, Any] = {**node_object(self.name, self._number)["status"]}
@@ -225,6 +256,7 @@ class ReplayedAgent:
 
     async def _pause_before_reconnecting(self) -> None:
         await asyncio.sleep(1 + self._jitter_s())
+        await self._totals.wait_for_turn()
 
     def _jitter_s(self) -> float:
         return random.uniform(0, self._spread_s)  # noqa: S311 - no secret
@@ -264,6 +296,7 @@ class ReplayedAgent:
     async def _read_stream(self, request: Request, sets: list[DigestSet]) -> bool:
         """Read a stream to its end, and return whether it was opened."""
         index, first_own = -1, len(SHARED_WATCHES) if self._number else 0
+        self._opened_s = time.monotonic()
         with suppress(DecubeError):
             async with self.api.stream(request, _IDLE_TIMEOUT_S) as (_, chunks):
                 async for lines in split_lines(chunks):
@@ -282,7 +315,7 @@ class ReplayedAgent:
         if event.type in ("PUT", "PATCH"):
             known.put(event.key, event.hash)
             if is_pod and event.key[1] not in self._pods:
-                self._pods.add(event.key[1])
+                self._pods[event.key[1]] = creation_time_s(event.object, 0)
                 self._pending.put_nowait(event.object)
         elif event.type in ("DELETE", "RESET"):
             for key in known.keys_in(event.buckets) or [event.key]:
@@ -326,6 +359,17 @@ class ReplayedAgent:
                 self._deadline.reschedule(asyncio.get_running_loop().time() + 1)
             with self._totals.timing(self._read_volume.__name__):
                 await self.api.get(CONFIG_MAPS, "default", name)
+
+
+def _random_usage() -> dict[str, Any]:
+    """Equal figures would compress better than real ones."""
+    cpu, pages = random.randrange(10**8), random.randrange(10**5)  # noqa: S311 - no secret
+    return {"cpu_nano_cores": cpu, "memory_bytes": 4096 * pages}
+
+
+def _random_minute() -> ResourceUsage:
+    cpu, memory = _random_usage().values()
+    return ResourceUsage(cpu=round(cpu / 1e9, 6), memory=memory, disk=memory // 4096 % 100 * 4096)
 
 
 class _Versioned(msgspec.Struct):

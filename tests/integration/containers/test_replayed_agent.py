@@ -17,6 +17,7 @@ from decube.agent.node_state.lease import node_lease_url_path
 from decube.client import http_client
 from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.tasks import cancel_and_wait
+from decube.kube.kinds import NODES
 from decube.kube.usage.kinds import NODE_REPORTS
 from decube.kube.watch_stream.messages import StreamRequest
 
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
 
     from decube.client.destination import Destination
     from decube.client.kubernetes.kubeconfig import ClientConfig
+    from decube.kube.api import Node
 
 RECORDING_PROGRAM = """#!{python}
 import json
@@ -80,8 +82,8 @@ def test_the_replayed_agent_has_the_watches_and_requests_of_a_real_one(
         agent.program = program
         agent.start()
         wait_until(lambda: [route for route, _ in recorded()].count(USAGE) == 2, "two reports")
-        real = recorded()
-        replayed = asyncio.run(replay(load_client_config(agent.kubeconfig), monkeypatch))
+        real, config = recorded(), load_client_config(agent.kubeconfig)
+        replayed = asyncio.run(replay(config, cluster.objects.get(NODES, "one"), monkeypatch))
         cluster.delete_pods("app")
 
     routes = [route for route, _ in real]
@@ -94,7 +96,7 @@ def test_the_replayed_agent_has_the_watches_and_requests_of_a_real_one(
     assert sorted(specs, key=repr) == sorted(watches_of("one", ["app"]), key=repr)
 
 
-async def replay(config: ClientConfig, monkeypatch: pytest.MonkeyPatch) -> set[Route]:
+async def replay(config: ClientConfig, node: Node, monkeypatch: pytest.MonkeyPatch) -> set[Route]:
     """Return the routes of a replayed agent's streams and periodic requests."""
     routes: set[Route] = set()
     encode = http_client.encode_request
@@ -105,7 +107,7 @@ async def replay(config: ClientConfig, monkeypatch: pytest.MonkeyPatch) -> set[R
 
     monkeypatch.setattr(http_client, "encode_request", record)
     totals = Totals()
-    agent = ReplayedAgent(config, "one", 0, totals)
+    agent = ReplayedAgent(config, node, 0, totals)
     running = asyncio.create_task(agent.run_streams())
     async with asyncio.timeout(WAIT_S_MAX):
         while not totals.counts["running pods"]:  # noqa: ASYNC110 - it has no event
