@@ -13,6 +13,8 @@ class _FrontEndOptions(Protocol):
     @property
     def postgres_url(self) -> str | None: ...
     @property
+    def postgres_position(self) -> tuple[int, ...]: ...
+    @property
     def endpoints(self) -> tuple[str, ...]: ...
     @property
     def ca_file(self) -> PathLike[str] | None: ...
@@ -39,7 +41,8 @@ class FrontEnd:
     def open(options: _FrontEndOptions, listener: EtcdListenerOptions) -> FrontEnd:
         """Connect to the cluster and serve the port. Blocks until the cluster responds.
 
-        Kinds: `unreachable`, `address_in_use` (address), `io` (errno), `bad_argument` (field).
+        Kinds: `unreachable`, `rolled_back`, `address_in_use` (address), `io` (errno),
+        `bad_argument` (field).
         """
 
     @property
@@ -48,6 +51,9 @@ class FrontEnd:
 
     def secret(self) -> bytes:
         """Return what clients show to reach DeCube's objects."""
+
+    def postgres_position(self) -> list[int] | None:
+        """Read the position of the database; None if that fails, or on another engine. Blocks."""
 
     def tls_status(self) -> tuple[int, str | None, int] | None:
         """See `EtcdListener.tls_status`."""

@@ -5,6 +5,7 @@
 //! | `h` | the head: term, revision, last compaction |
 //! | `s` | the seat: the server that writes |
 //! | `p` | the secret of the servers |
+//! | `f` | the first revision, if it is above 1 |
 //! | `r` | the engine's epoch, after a rollback |
 //! | `k` key | the latest version of a live key |
 //! | `v` key, revision | each version and tombstone, the newest first |
@@ -46,6 +47,10 @@ impl Keys {
 
     pub(crate) fn secret(&self) -> Bytes {
         self.begin(b'p', 0).freeze()
+    }
+
+    pub(crate) fn first_revision(&self) -> Bytes {
+        self.begin(b'f', 0).freeze()
     }
 
     pub(crate) fn epoch(&self) -> Bytes {

@@ -25,7 +25,7 @@ const BEATS: u32 = 4;
 
 const PAGE_OF_LEASES: u32 = 1_000;
 
-/// What a rollback adds to the revision: more than it has lost, as is usual for a restored etcd.
+/// What a rollback adds to the revision besides the store's age, as is usual for a restored etcd.
 const ROLLBACK_REVISIONS: i64 = 1_000_000_000;
 
 /// An observed leader record, and since when it is unchanged.
@@ -58,14 +58,18 @@ pub(crate) async fn found(
     let head = storage.engine.get(vec![storage.keys.head()], at).await?.pop().flatten();
     let revision = options.first_revision;
     let compact_revision = if revision.0 > 1 { revision } else { Revision(-1) };
+    let first = (revision.0 > 1).then(|| Write {
+        key: storage.keys.first_revision(),
+        value: Some(values::of_revision(revision)),
+    });
     if let Some(head) = head {
         let old = Head::decode(&head)?;
-        if old.revision.0 == 1 && revision.0 > 1 {
+        if let Some(first) = first.filter(|_| old.revision.0 == 1) {
             // The new term ends a writer that knows the old revision.
             let (term, batch) = (old.term + 1, old.batch + 1);
             let head = Head { term, batch, revision, compact_revision, ..old };
             let write = Write { key: storage.keys.head(), value: Some(head.encode()) };
-            storage.engine.commit(at, vec![write]).await?;
+            storage.engine.commit(at, vec![write, first]).await?;
         }
         return Ok(());
     }
@@ -78,10 +82,11 @@ pub(crate) async fn found(
         live_bytes: 0,
         no_space: None,
     };
-    let writes = vec![
+    let mut writes = vec![
         Write { key: storage.keys.head(), value: Some(head.encode()) },
         Write { key: storage.keys.secret(), value: Some(values::of_text(&options.secret)) },
     ];
+    writes.extend(first);
     match storage.engine.commit(at, writes).await {
         // Another server has just created it.
         Ok(_) | Err(EngineError::Conflict) => Ok(()),
@@ -91,6 +96,9 @@ pub(crate) async fn found(
 
 /// After an accepted rollback of the engine, does what `etcdutl snapshot restore` does: the store
 /// gets a new cluster id and a higher, compacted revision. So clients read everything again.
+///
+/// The lost writes may include an earlier rollback, so the new revision depends only on the time:
+/// it counts the microseconds of the store's age, which rise faster than writes can raise it.
 pub(crate) async fn follow_epoch(storage: &Storage, cluster_id: u64) -> Result<(), Error> {
     let Storage { engine, keys, .. } = storage;
     if engine.epoch() == 0 {
@@ -98,12 +106,18 @@ pub(crate) async fn follow_epoch(storage: &Storage, cluster_id: u64) -> Result<(
     }
     let epoch = Some(values::of_text(engine.epoch().to_string().as_bytes()));
     loop {
-        let (snapshot, mut stored) = storage.snapshot_with(vec![keys.epoch()]).await?;
+        let wanted = vec![keys.first_revision(), keys.epoch()];
+        let (snapshot, mut stored) = storage.snapshot_with(wanted).await?;
         if stored.pop().flatten() == epoch {
             return Ok(());
         }
         let old = snapshot.head;
-        let revision = Revision(old.revision.0 + ROLLBACK_REVISIONS);
+        let first = stored.pop().flatten().as_ref().map(values::to_revision).transpose()?;
+        let by_age = first.map_or(1, |first| first.0) + engine.epoch().cast_signed();
+        // False only if the engine's clock was set back.
+        let is_ahead = by_age + ROLLBACK_REVISIONS > old.revision.0;
+        let revision =
+            Revision(if is_ahead { by_age } else { old.revision.0 } + ROLLBACK_REVISIONS);
         let head =
             Head { batch: old.batch + 1, revision, compact_revision: revision, cluster_id, ..old };
         let writes = vec![

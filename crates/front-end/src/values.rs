@@ -165,6 +165,14 @@ pub(crate) fn to_ttl(bytes: &Bytes) -> Result<i64, Error> {
     open(bytes)?.try_get_i64().map_err(|_short| damaged())
 }
 
+pub(crate) fn of_revision(revision: Revision) -> Bytes {
+    of_text(&revision.0.to_be_bytes())
+}
+
+pub(crate) fn to_revision(bytes: &Bytes) -> Result<Revision, Error> {
+    open(bytes)?.try_get_i64().map(Revision).map_err(|_short| damaged())
+}
+
 pub(crate) fn of_text(text: &[u8]) -> Bytes {
     let mut bytes = BytesMut::with_capacity(1 + text.len());
     bytes.put_u8(FORMAT);

@@ -62,8 +62,8 @@ pub trait KeyValue: Send + Sync + 'static {
         Box::pin(ready(Ok(())))
     }
 
-    /// Identifies the last loss of batches that an operator has accepted; 0: none. It is constant:
-    /// after another one, this client only fails.
+    /// When an operator has last accepted a loss of batches, in microseconds since the engine was
+    /// created; 0: never. It is constant: after another one, this client only fails.
     fn epoch(&self) -> u64 {
         0
     }

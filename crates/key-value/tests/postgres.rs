@@ -7,9 +7,16 @@ mod support;
 use std::time::Duration;
 
 use bytes::Bytes;
-use decube_key_value::{Error, KeyValue, OpenError, Postgres, Scan, Timestamp, Write};
+use decube_key_value::{
+    Error, KeyValue, OpenError, Postgres, PostgresOptions, Scan, Timestamp, Write,
+};
 
 use self::support::postgres::Database;
+
+const BACK_UP: &str = "CREATE TABLE clock AS TABLE decube.clock;
+    CREATE TABLE clients AS TABLE decube.clients";
+const RESTORE: &str = "TRUNCATE decube.clock, decube.clients;
+    INSERT INTO decube.clock TABLE clock; INSERT INTO decube.clients TABLE clients";
 
 fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Write {
     Write { key: key.into(), value: Some(value.into()) }
@@ -84,13 +91,9 @@ async fn a_rollback_is_found_although_another_client_has_written_since() {
     let database = Database::create().await;
     let (witness, other) = (database.client().await, database.client().await);
     write(&witness, vec![put("a", "1")]).await;
-    let backup = "CREATE TABLE clock AS TABLE decube.clock;
-        CREATE TABLE clients AS TABLE decube.clients";
-    database.execute(backup).await;
+    database.execute(BACK_UP).await;
     write(&witness, vec![put("a", "2")]).await;
-    let restore = "TRUNCATE decube.clock, decube.clients;
-        INSERT INTO decube.clock TABLE clock; INSERT INTO decube.clients TABLE clients";
-    database.execute(restore).await;
+    database.execute(RESTORE).await;
     for _ in 0..3 {
         write(&other, vec![put("b", "1")]).await;
     }
@@ -98,13 +101,42 @@ async fn a_rollback_is_found_although_another_client_has_written_since() {
         assert!(matches!(engine.timestamp().await, Err(Error::RolledBack { .. })));
     }
     let later = Postgres::open(database.options(Duration::from_secs(60))).await;
-    assert!(matches!(later, Err(OpenError::Invalid(reason)) if reason.contains("back in time")));
+    assert!(matches!(later, Err(OpenError::RolledBack(reason)) if reason.contains("back in time")));
 
     database.execute("SELECT decube.accept_rollback()").await;
     assert!(witness.timestamp().await.unwrap_err().to_string().contains("restart this server"));
     let restarted = database.client().await;
     assert!(restarted.epoch() > witness.epoch());
     write(&restarted, vec![put("a", "3")]).await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_client_that_finds_a_rollback_at_its_start_stops_the_others() {
+    let open = async |database: &Database, position: &[i64]| {
+        let options = database.options(Duration::from_secs(60));
+        Postgres::open(PostgresOptions { last_position: position.to_vec(), ..options }).await
+    };
+    let database = Database::create().await;
+    let (writer, reader) = (database.client().await, database.client().await);
+    database.execute(BACK_UP).await;
+    write(&writer, vec![put("a", "1")]).await;
+    let position = reader.position().await.unwrap();
+    open(&database, &position).await.unwrap();
+    open(&Database::create().await, &position).await.unwrap();
+
+    database.execute(RESTORE).await;
+    let unaware = database.client().await;
+    for _ in 0..3 {
+        write(&unaware, vec![put("b", "1")]).await;
+    }
+    assert!(matches!(open(&database, &position).await, Err(OpenError::RolledBack(_))));
+    assert!(matches!(unaware.position().await, Err(Error::RolledBack { .. })));
+
+    database.execute("SELECT decube.accept_rollback()").await;
+    let accepted = open(&database, &position).await.unwrap().position().await.unwrap();
+    database.execute(RESTORE).await;
+    assert!(matches!(open(&database, &accepted).await, Err(OpenError::RolledBack(_))));
 }
 
 #[tokio::test]

@@ -286,6 +286,9 @@ pub(crate) fn no_front_end(error: &FrontEndError) -> PyErr {
         FrontEndError::Postgres(PostgresError::Invalid(_)) => {
             bad_argument("store.url", error.to_string())
         }
+        FrontEndError::Postgres(PostgresError::RolledBack(_)) => {
+            raise("rolled_back", error.to_string(), Vec::new())
+        }
         FrontEndError::Cluster(_) | FrontEndError::Postgres(_) => {
             raise("unreachable", error.to_string(), Vec::new())
         }

@@ -17,6 +17,7 @@ use crate::owned::Owned;
 #[derive(FromPyObject)]
 pub(crate) struct FrontEndOptions {
     postgres_url: Option<String>,
+    postgres_position: Vec<i64>,
     endpoints: Vec<String>,
     ca_file: Option<PathBuf>,
     cert_file: Option<PathBuf>,
@@ -39,6 +40,7 @@ impl FrontEndOptions {
         let timeout = seconds("timeout_s", self.timeout_s)?;
         let cluster = ClusterOptions {
             postgres_url: self.postgres_url,
+            postgres_position: self.postgres_position,
             endpoints: self.endpoints,
             tls,
             timeout,
@@ -75,6 +77,11 @@ impl PyFrontEnd {
 
     fn secret<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyBytes>> {
         Ok(PyBytes::new(py, self.server.get()?.secret()))
+    }
+
+    fn postgres_position(&self, py: Python<'_>) -> PyResult<Option<Vec<i64>>> {
+        let server = self.server.get()?;
+        Ok(py.detach(|| server.postgres_position()))
     }
 
     fn tls_status(&self) -> PyResult<Option<(u64, Option<String>, u64)>> {

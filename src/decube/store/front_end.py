@@ -37,10 +37,11 @@ class FrontEndOptions(msgspec.Struct, frozen=True, kw_only=True):
     `endpoints` are the placement drivers of TiKV, and the PEM files are for all its
     servers. `secret` and `first_revision` are used if the store is new; later servers adopt the
     stored ones. A server takes over when the current writer has sent no heartbeat for
-    `takeover_s`.
+    `takeover_s`. A database that is older than `postgres_position` is marked as rolled back.
     """
 
     postgres_url: str | None = None
+    postgres_position: tuple[int, ...] = ()
     endpoints: tuple[str, ...] = ()
     ca_file: Path | None = None
     cert_file: Path | None = None
@@ -57,15 +58,16 @@ class FrontEndPort(EtcdListener):
 
     def __init__(self, native: _native.FrontEnd) -> None:
         super().__init__(native)
+        self._front_end = native
         self._secret = native.secret().decode()
 
     @classmethod
     async def open(cls, options: FrontEndOptions, listener: EtcdListenerOptions) -> FrontEndPort:
         """Connect to the cluster and serve the port.
 
-        Raises `Unavailable` (`reason` `unreachable`: the cluster; `address_in_use`), `Denied` if
-        the address cannot be used, and `Invalid` for unusable certificates, a cluster with
-        another API version, or a database that rejects the user or has gone back in time.
+        Raises `Unavailable` (`reason` `unreachable`: the cluster; `rolled_back`; `address_in_use`),
+        `Denied` if the address cannot be used, and `Invalid` for unusable certificates, a cluster
+        with another API version, or a database that rejects the user.
         """
         try:
             native = await asyncio.to_thread(_native.FrontEnd.open, options, listener)
@@ -75,6 +77,11 @@ class FrontEndPort(EtcdListener):
                 failure.details = {"hint": hint, **failure.details}
             raise failure from None
         return cls(native)
+
+    async def postgres_position(self) -> tuple[int, ...] | None:
+        """Return the value for the option of the next start, or None if it cannot be read."""
+        position = await asyncio.to_thread(self._front_end.postgres_position)
+        return None if position is None else tuple(position)
 
     async def identify(self) -> Metadata:
         """Return the gRPC metadata with the server secret; see `RemoteOptions.identify`."""

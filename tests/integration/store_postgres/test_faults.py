@@ -114,10 +114,7 @@ async def test_a_database_that_went_back_is_not_used_until_that_is_accepted(tmp_
             assert cli("pods", "create", "lost").returncode == 0
             async with remote(node.etcd_address) as store:
                 before = await store.status()
-            server.kill()
-            backup.kill()
-            backup.port = server.port
-            backup.start()
+            _restore(server, backup)
             wait_until(lambda: "gone back in time" in node.last_output(), "the loss is logged")
             assert cli("pods", "create", "new").returncode != 0
             node.kill()
@@ -156,6 +153,46 @@ def test_a_server_is_unhealthy_while_the_database_rejects_writes(
         wait_until(lambda: health() == "healthy\n", "it is healthy again", 60)
 
 
+def _restore(server: Postgres, backup: Postgres) -> None:
+    server.kill()
+    backup.kill()
+    backup.port = server.port
+    backup.start()
+
+
+def _check_start_finds_rollback(node: PostgresNode) -> None:
+    node.start()
+    assert node.running.wait(60) == ExitCode.STORE_MISSING, node.last_output()
+    node.kill()
+    assert "gone back in time" in node.last_output()
+
+
+async def test_a_second_restore_is_found_by_all_and_reuses_no_revision(tmp_path: Path) -> None:
+    """The second restore also loses the acceptance of the first."""
+
+    async def write(node: PostgresNode) -> int:
+        node.ensure_started()
+        async with remote(node.etcd_address) as store:
+            revisions = [await Scene(store, "").put("a") for _ in range(_WRITES)]
+        node.stop()
+        return revisions[0]
+
+    with quick_postgres() as server, ExitStack() as stack:
+        witness = stack.enter_context(PostgresNode(tmp_path / "witness", server.url))
+        newcomer = stack.enter_context(PostgresNode(tmp_path / "newcomer", server.url))
+        await write(witness)
+        first, second = (stack.enter_context(quick_postgres(origin=server)) for _ in range(2))
+        _restore(server, first)
+        first.sql("SELECT decube.accept_rollback()")
+        seen = await write(witness) + _WRITES
+
+        _restore(first, second)
+        _check_start_finds_rollback(witness)
+        _check_start_finds_rollback(newcomer)
+        second.sql("SELECT decube.accept_rollback()")
+        assert await write(witness) > seen
+
+
 def test_a_restarted_server_rejects_an_older_database_and_an_empty_one(tmp_path: Path) -> None:
     def health() -> str:
         done = InnerCli({"DECUBE_NODE_DATA_DIR": str(tmp_path / "data")})("health")
@@ -173,11 +210,8 @@ def test_a_restarted_server_rejects_an_older_database_and_an_empty_one(tmp_path:
         with quick_postgres(origin=server) as backup:
             assert cli("pods", "create", "lost").returncode == 0
             node.stop()
-            server.kill()
-            backup.kill()
-            backup.port = server.port
-            backup.start()
-            assert "gone back in time" in failure()
+            _restore(server, backup)
+            _check_start_finds_rollback(node)
             backup.sql("SELECT decube.accept_rollback()")
             node.ensure_started()
             backup.kill()

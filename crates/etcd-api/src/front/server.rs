@@ -30,6 +30,8 @@ const POSTGRES_HISTORY: Duration = Duration::from_secs(60);
 pub struct ClusterOptions {
     /// The URL of a PostgreSQL database, which is used instead of `endpoints` and `tls`.
     pub postgres_url: Option<String>,
+    /// What [`FrontEndServer::postgres_position`] has last returned on this server, or nothing.
+    pub postgres_position: Vec<i64>,
     /// The placement drivers of a TiKV cluster. Without any, the data is in memory, for tests.
     pub endpoints: Vec<String>,
     /// The certificates for connections to the cluster; `None`: without TLS.
@@ -62,6 +64,7 @@ pub enum FrontEndError {
 pub struct FrontEndServer {
     port: EtcdServer,
     front: Arc<FrontEnd>,
+    postgres: Option<Arc<Postgres>>,
     stopping: watch::Sender<bool>,
     running: Mutex<Option<(Runtime, JoinHandle<()>)>>,
 }
@@ -78,12 +81,17 @@ impl FrontEndServer {
             .thread_name("front-end")
             .enable_all()
             .build()?;
-        let ClusterOptions { postgres_url, endpoints, tls, timeout } = cluster;
+        let ClusterOptions { postgres_url, postgres_position, endpoints, tls, timeout } = cluster;
         let tls = tls.map(ClientTls::open).transpose()?;
+        let postgres = postgres_url.map(|url| {
+            let (history, last_position) = (POSTGRES_HISTORY, postgres_position);
+            let options = PostgresOptions { url, timeout, history, last_position };
+            runtime.block_on(Postgres::open(options)).map(Arc::new)
+        });
+        let postgres = postgres.transpose()?;
         let front = runtime.block_on(async {
-            let engine: Arc<dyn KeyValue> = if let Some(url) = postgres_url {
-                let options = PostgresOptions { url, timeout, history: POSTGRES_HISTORY };
-                Arc::new(Postgres::open(options).await?)
+            let engine: Arc<dyn KeyValue> = if let Some(postgres) = postgres.clone() {
+                postgres
             } else if endpoints.is_empty() {
                 Arc::new(Memory::default())
             } else {
@@ -103,7 +111,7 @@ impl FrontEndServer {
             let _runtime = runtime.enter();
             front.campaign(address, stop)
         };
-        Ok(Self { port, front, stopping, running: Mutex::new(Some((runtime, writing))) })
+        Ok(Self { port, front, postgres, stopping, running: Mutex::new(Some((runtime, writing))) })
     }
 
     /// Where clients connect to.
@@ -116,6 +124,14 @@ impl FrontEndServer {
     #[must_use]
     pub fn secret(&self) -> &[u8] {
         self.front.secret()
+    }
+
+    /// Reads [`Postgres::position`]. `None` if that fails, and on another engine.
+    pub fn postgres_position(&self) -> Option<Vec<i64>> {
+        let postgres = self.postgres.clone()?;
+        let runtime = self.running.lock().as_ref()?.0.handle().clone();
+        // As a task, so that `stop` ends it.
+        runtime.block_on(runtime.spawn(async move { postgres.position().await })).ok()?.ok()
     }
 
     /// The TLS configuration, if TLS is served.

@@ -47,6 +47,8 @@ pub struct PostgresOptions {
     pub timeout: Duration,
     /// How long a timestamp can be read at least.
     pub history: Duration,
+    /// The last [`Postgres::position`] of an earlier client; empty: there is none.
+    pub last_position: Vec<i64>,
 }
 
 /// Why a database cannot be opened.
@@ -55,6 +57,9 @@ pub enum OpenError {
     /// Another attempt would fail in the same way.
     #[error("{0}")]
     Invalid(String),
+    /// The database has lost acknowledged batches, and no operator has accepted that.
+    #[error("{0}")]
+    RolledBack(String),
     /// No primary responds.
     #[error("{0}")]
     Unreachable(String),
@@ -90,12 +95,15 @@ impl Postgres {
                     if error.is_rejected { OpenError::Invalid } else { OpenError::Unreachable };
                 kind(error.reason)
             })?;
-            let epoch = timeout(options.timeout, setup::prepare(&connection.client)).await;
+            let prepared = setup::prepare(&connection.client, &options.last_position);
+            let epoch = timeout(options.timeout, prepared).await;
             pool.give_back(connection);
             epoch.map_err(|_late| OpenError::Unreachable("no response in time".to_owned()))?
         };
         let epoch = preparing.await.map_err(|mut error| {
-            let (OpenError::Invalid(reason) | OpenError::Unreachable(reason)) = &mut error;
+            let (OpenError::Invalid(reason)
+            | OpenError::RolledBack(reason)
+            | OpenError::Unreachable(reason)) = &mut error;
             *reason = format!("cannot use PostgreSQL at {}: {reason}", pool.addresses());
             error
         })?;
@@ -113,6 +121,11 @@ impl Postgres {
             fenced_doubts: AtomicU64::new(0),
             fencing: Mutex::new(()),
         })
+    }
+
+    /// Names the last batch. With this, a later client notices a rollback while none has run.
+    pub async fn position(&self) -> Result<Vec<i64>, Error> {
+        self.column(self.call(Effect::Read, "SELECT decube.position($1)", &[]).await?.first(), 0)
     }
 
     /// Calls a function whose first parameter is what this client knows; see `decube.verify`.

@@ -8,6 +8,8 @@
 -- One row. Batches lock it, so they become visible in the order of their timestamps.
 CREATE TABLE decube.clock (
     format integer NOT NULL,
+    -- In microseconds. It identifies the store in all copies of its database.
+    created bigint NOT NULL DEFAULT extract(epoch FROM now()) * 1000000,
     -- The timestamp of the last batch.
     latest bigint NOT NULL DEFAULT 1,
     -- Batches that were prepared before this timestamp fail.
@@ -16,7 +18,7 @@ CREATE TABLE decube.clock (
     oldest bigint NOT NULL DEFAULT 0,
     marked bigint NOT NULL DEFAULT 0,
     marked_at timestamptz NOT NULL DEFAULT now(),
-    -- Identifies the last rollback that an operator has accepted.
+    -- When an operator has last accepted a rollback, in microseconds since `created`.
     epoch bigint NOT NULL DEFAULT 0,
     is_rolled_back boolean NOT NULL DEFAULT false
 );
@@ -200,10 +202,28 @@ LANGUAGE sql SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off 
     SELECT count(*) FROM removed
 $$;
 
+-- Names the last batch, which only copies of the database from this time on have.
+CREATE FUNCTION decube.position(known bigint[]) RETURNS bigint[]
+LANGUAGE sql STABLE AS $$
+    SELECT ARRAY[created, epoch, coalesce(last.id, 0), coalesce(last.committed, 0)]
+    FROM decube.clock LEFT JOIN (
+        SELECT * FROM decube.clients ORDER BY committed DESC LIMIT 1
+    ) last ON true
+    WHERE decube.verify(known, NULL) > 0
+$$;
+
+-- Marks the database if it is an earlier copy of the one that has returned the position `seen`.
+CREATE FUNCTION decube.check_position(seen bigint[]) RETURNS void
+LANGUAGE sql AS $$
+    UPDATE decube.clock SET is_rolled_back = true
+    WHERE created = seen[1] AND (seen[2], seen[4])
+        > (epoch, coalesce((SELECT committed FROM decube.clients WHERE id = seen[3]), 0))
+$$;
+
 -- For operators: continues with the data of a database that went back in time.
 CREATE FUNCTION decube.accept_rollback() RETURNS text
 LANGUAGE sql AS $$
     UPDATE decube.clock SET is_rolled_back = false,
-        epoch = greatest(epoch + 1, (extract(epoch FROM now()) * 1000)::bigint)
+        epoch = greatest(epoch + 1, (extract(epoch FROM now()) * 1000000)::bigint - created)
     RETURNING 'accepted: restart all servers'
 $$;

@@ -1,6 +1,7 @@
 //! Checks a database, and creates the store's schema if it has none.
 
 use tokio_postgres::Client;
+use tokio_postgres::types::Type;
 
 use super::OpenError;
 use super::pool::describe;
@@ -17,8 +18,8 @@ const SERVER_VERSION_MIN: i32 = 13_00_00;
 /// The advisory lock of servers that start at the same time: "decube" in ASCII.
 const CREATION_LOCK: i64 = 0x6465_6375_6265;
 
-/// Prepares the database, and returns its epoch.
-pub(super) async fn prepare(client: &Client) -> Result<i64, OpenError> {
+/// Prepares the database, and returns its epoch. Marks it if it is older than the position `seen`.
+pub(super) async fn prepare(client: &Client, seen: &[i64]) -> Result<i64, OpenError> {
     let settings = "SELECT current_setting('server_version_num')::integer, \
         current_setting('fsync')::boolean, to_regclass('decube.clock') IS NOT NULL";
     let server = client.query_typed_one(settings, &[]).await?;
@@ -31,16 +32,18 @@ pub(super) async fn prepare(client: &Client) -> Result<i64, OpenError> {
     if !server.try_get::<_, bool>(2)? {
         client.batch_execute(&creation()).await?;
     }
-    let clock = "SELECT format, epoch, is_rolled_back FROM decube.clock";
-    let clock = client.query_typed_one(clock, &[]).await?;
-    if clock.try_get::<_, i32>(0)? != FORMAT {
+    let format = client.query_typed_one("SELECT format FROM decube.clock", &[]).await?;
+    if format.try_get::<_, i32>(0)? != FORMAT {
         let reason = "a later version of DeCube has written the database: upgrade this server";
         return Err(OpenError::Invalid(reason.to_owned()));
     }
-    if clock.try_get(2)? {
-        return Err(OpenError::Invalid(ROLLED_BACK.to_owned()));
+    client.query_typed("SELECT decube.check_position($1)", &[(&seen, Type::INT8_ARRAY)]).await?;
+    let clock = "SELECT epoch, is_rolled_back FROM decube.clock";
+    let clock = client.query_typed_one(clock, &[]).await?;
+    if clock.try_get(1)? {
+        return Err(OpenError::RolledBack(ROLLED_BACK.to_owned()));
     }
-    Ok(clock.try_get(1)?)
+    Ok(clock.try_get(0)?)
 }
 
 /// `CREATE SCHEMA IF NOT EXISTS` would need the right to create it, also if it exists. The checks

@@ -41,7 +41,8 @@ impl Database {
 
     /// Its garbage collection keeps only what was replaced since the one before.
     pub(crate) fn options(&self, timeout: Duration) -> PostgresOptions {
-        PostgresOptions { url: self.url.clone(), timeout, history: Duration::ZERO }
+        let url = self.url.clone();
+        PostgresOptions { url, timeout, history: Duration::ZERO, last_position: Vec::new() }
     }
 
     pub(crate) async fn client(&self) -> Postgres {

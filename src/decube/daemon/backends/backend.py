@@ -147,17 +147,18 @@ async def open_with_front_end(  # noqa: PLR0913 - the last two are of an install
     from decube.access.server_secrets import ServerSecrets  # noqa: PLC0415 - not on other backends
     from decube.daemon.backends.core_logs import CoreLogRelay  # noqa: PLC0415
     from decube.daemon.backends.front_end import open_front_end  # noqa: PLC0415
+    from decube.daemon.backends.postgres import PostgresMonitor, read_position  # noqa: PLC0415
 
     logs = CoreLogRelay(node.settings.logging.level)
     resources.callback(logs.close)
-    store = await open_front_end(node, listeners, resources, derived)
+    recorded = read_position(directory.path)
+    port, store = await open_front_end(node, listeners, resources, derived, recorded.database)
     backend = Backend(store, store, etcd=None, logs=logs, secrets=ServerSecrets(store, store.txn))
     if node.settings.store.backend == "postgres":
         import_structlog()
-        from decube.daemon.backends.postgres import PostgresMonitor  # noqa: PLC0415
         from decube.serving.part import Task  # noqa: PLC0415 - after structlog
 
-        node.health = monitor = PostgresMonitor(store, directory.path)
+        node.health = monitor = PostgresMonitor(port, store, directory.path, recorded)
         await monitor.check_start(expects_data=expects_data)
         resources.push_async_callback(monitor.poll)
         backend = backend._replace(etcd=store, tasks=(Task("postgres", monitor.run),))

@@ -33,11 +33,17 @@ _TAKEOVER_S_MAX: Final = 4.0
 
 
 async def open_front_end(
-    node: NodeState, listeners: Listeners, resources: AsyncExitStack, derived: MemberTls | None
-) -> RemoteStore:
+    node: NodeState,
+    listeners: Listeners,
+    resources: AsyncExitStack,
+    derived: MemberTls | None,
+    postgres_position: tuple[int, ...],
+) -> tuple[FrontEndPort, RemoteStore]:
     """Serve etcd's API on the shared store, and connect to that port. Raises `StartFailure`."""
     settings = node.settings
-    port = await listeners.open_etcd(lambda listener: _open_etcd_port(settings, listener, derived))
+    port = await listeners.open_etcd(
+        lambda listener: _open_etcd_port(settings, listener, derived, postgres_position)
+    )
     resources.push_async_callback(port.stop)
     endpoint, tls = _route_to_own_port(node, port, derived)
     store = RemoteStore(
@@ -51,7 +57,7 @@ async def open_front_end(
     )
     resources.push_async_callback(store.close)
     await reject_partial_restore(store)
-    return store
+    return port, store
 
 
 def _route_to_own_port(
@@ -74,7 +80,10 @@ def _route_to_own_port(
 
 
 async def _open_etcd_port(
-    settings: Settings, listener: EtcdListenerOptions, derived: MemberTls | None
+    settings: Settings,
+    listener: EtcdListenerOptions,
+    derived: MemberTls | None,
+    postgres_position: tuple[int, ...],
 ) -> FrontEndPort:
     if derived is not None:
         tls = ListenerTls(
@@ -90,6 +99,7 @@ async def _open_etcd_port(
     is_postgres = config.backend == "postgres"
     options = FrontEndOptions(
         postgres_url=config.url if is_postgres else None,
+        postgres_position=postgres_position,
         endpoints=config.endpoints,
         ca_file=_optional_path(config.ca_file),
         cert_file=_optional_path(config.cert_file),
@@ -101,6 +111,9 @@ async def _open_etcd_port(
     try:
         return await FrontEndPort.open(options, listener)
     except Unavailable as error:
+        if error.details.get("reason") == "rolled_back":
+            hint = "use a database that has these writes, or accept their loss"
+            raise StartFailure(error.message, ExitCode.STORE_MISSING, hint=hint) from error
         if error.details.get("reason") != "unreachable":
             raise
         if is_postgres:

@@ -1,7 +1,7 @@
 """Follows the database of the backend `postgres`: its health, and how far the store has come.
 
-The core notices a rollback only while it runs. So the server records the store's revision in its
-data directory, and does not start on an earlier one, or on an unused database in its place.
+The server records the position in its data directory. With that, the core notices a rollback at the
+next start, and this module an unused database in the place of the store.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from decube.store.types import Delete, KeyRange, RangeRequest, Txn, has_revision
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from decube.store.front_end import FrontEndPort
     from decube.store.protocol import Store
 
 POSITION_FILE: Final = "postgres-position.json"
@@ -38,18 +39,31 @@ _WITHOUT_WRITER_S_MAX: Final = 10.0
 _CLOCK: Final = SystemClock()
 
 
-class _Position(msgspec.Struct, frozen=True):
+class Position(msgspec.Struct, frozen=True):
+    """What a server has last seen. Only the core understands `database`."""
+
     cluster_id: int = 0
     revision: int = _UNUSED_REVISION
+    database: tuple[int, ...] = ()
+
+
+def read_position(directory: Path) -> Position:
+    """Return the position in a data directory, or that of an unused store."""
+    with suppress(OSError, msgspec.DecodeError):
+        return msgspec.json.decode((directory / POSITION_FILE).read_bytes(), type=Position)
+    return Position()
 
 
 class PostgresMonitor:
     """The result of the last probe of the store. `run` polls, so health checks never wait."""
 
-    def __init__(self, store: Store, directory: Path) -> None:
+    def __init__(
+        self, port: FrontEndPort, store: Store, directory: Path, recorded: Position
+    ) -> None:
+        self._port = port
         self._store = store
         self._file = directory / POSITION_FILE
-        self._recorded = _Position()
+        self._recorded = recorded
         self._failure = ""
         self._is_full = False
         self._write_failure = ""
@@ -63,17 +77,8 @@ class PostgresMonitor:
         return "NOSPACE" if self._is_full else ""
 
     async def check_start(self, *, expects_data: bool) -> None:
-        """Raise `StartFailure` if the database lacks what this server has seen."""
-        with suppress(OSError, msgspec.DecodeError):
-            self._recorded = msgspec.json.decode(self._file.read_bytes(), type=_Position)
+        """Raise `StartFailure` if the database is empty, but this server has had a store."""
         status, recorded = await self._store.status(), self._recorded
-        if status.cluster_id == recorded.cluster_id and status.revision < recorded.revision:
-            raise StartFailure(
-                f"PostgreSQL has gone back in time: the store is at revision {status.revision}, "
-                f"but this server has seen {recorded.revision}",
-                ExitCode.STORE_MISSING,
-                hint="see `decube manual postgresql#the-database-went-back-in-time`",
-            )
         has_had_data = expects_data or recorded.revision > _UNUSED_REVISION
         is_other_store = status.cluster_id != recorded.cluster_id
         # Not by the revision: a dry run or a rejected restore has raised it, but written no key.
@@ -119,7 +124,11 @@ class PostgresMonitor:
             self._failure = "PostgreSQL cannot be used: the log of this server has the cause"
             return
         self._failure, self._is_full = "", status.is_full
-        if (position := _Position(status.cluster_id, status.revision)) != self._recorded:
+        recorded = self._recorded
+        if (status.cluster_id, status.revision) == (recorded.cluster_id, recorded.revision):
+            return
+        if (database := await self._port.postgres_position()) is not None:
+            position = Position(status.cluster_id, status.revision, database)
             with suppress(OSError):  # A server with a full disk continues.
                 await asyncio.to_thread(replace_file, self._file, msgspec.json.encode(position))
                 self._recorded = position

@@ -118,6 +118,7 @@ _BY_KIND: Mapping[str, ErrorFactory] = {
         message, reason="newer_format", **attributes
     ),
     "unreachable": _unavailable_error_factory("unreachable"),
+    "rolled_back": _unavailable_error_factory("rolled_back"),
     "address_in_use": lambda message, attributes: Unavailable(
         message, reason="address_in_use", **attributes
     ),
