@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from decube.config.clusters import is_joinable_on_postgres
 from decube.keyring import row as rows
 from decube.keyring.handover import SecretHandover
 from decube.keyring.keys import SecretMissing
@@ -41,6 +42,11 @@ _IDENTITY_WAIT_S_MAX: Final = 45.0
 _STANDBY_POLL_S: Final = 0.25
 _LOCATION_S_MAX: Final = 5.0
 _OTHER_USERS: Final = 0o007
+_JOIN_HINT: Final = (
+    "to add this machine to the cluster in the database, start one of its servers, and run `decube "
+    "uninstall --purge`, then `decube join --as server`. If all are lost, run `decube install "
+    "--secret-file FILE`. See `decube manual postgresql#install-servers`"
+)
 _CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.keyring")
 
@@ -92,6 +98,10 @@ class ServerKeyring:
                     await self._handover.offer()
             await self._unlock(self.keyring.apply)
         except SecretMissing as error:
+            if is_joinable_on_postgres(self._settings) and not self._sources.read().listed.lines:
+                raise StartFailure(
+                    error.message, ExitCode.SECRET_MISSING, hint=_JOIN_HINT
+                ) from error
             raise _to_start_failure(error) from error
         except Exhausted as error:
             # A full store must start, so that space can be freed. `run` tries again.

@@ -46,6 +46,8 @@ class ServerState(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """The hosts by which the other servers may still know this one, after its address changed."""
     other_peer_secret: str = ""
     """Also accepted while the peer secret is replaced: first the new one, then the old one."""
+    founder: str = ""
+    """On PostgreSQL, the id of the installation's first peer secret, once it has started."""
 
     def __repr__(self) -> str:
         return f"ServerState({self.own}, {self.backend}, {self.server_list})"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 import sys
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
@@ -76,6 +77,44 @@ def test_a_second_server_serves_at_once_and_outlives_the_first(tmp_path: Path) -
         assert "m1 is no longer a server" in first.last_output()
         check_writes(cluster, second)
         assert not [log for log in tmp_path.glob("*/log") if PASSWORD in log.read_text()]
+
+
+@pytest.mark.slow
+def test_another_first_server_starts_only_in_place_of_the_earlier_ones(tmp_path: Path) -> None:
+    """Both ran, and the one that did not order the writes was unhealthy."""
+
+    def failure(server: GrowingServer, code: int) -> str:
+        server.start()
+        assert server.running.wait(WAIT_S_MAX) == code, server.last_output()
+        server.kill()
+        return server.last_output()
+
+    with two_servers(tmp_path) as cluster:
+        first, second = cluster.servers
+        new = cluster.add_machine()
+        shutil.copy(first.config, new.config)
+        assert "decube join" in failure(new, 2)
+        first.stop()
+        second.stop()
+        output = failure(new, ExitCode.SECRET_MISSING)
+        assert "decube join" in output
+        assert "--lost-secret" not in output
+
+        shutil.copy(first.data / "cluster-secret.key", new.data)
+        first.start()
+        first.wait_for_health()
+        assert "another server is running" in failure(new, 2)
+        check_writes(cluster, first)
+
+        first.cut_power()
+        new.start()
+        new.wait_for_health()
+        for server in (first, second):
+            assert "has replaced this server" in failure(server, 2)
+        cluster.join(second, via=new)
+        second.start()
+        second.wait_for_health()
+        check_writes(cluster, new, second)
 
 
 @pytest.mark.slow

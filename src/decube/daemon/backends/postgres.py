@@ -54,6 +54,25 @@ def read_position(directory: Path) -> Position:
     return Position()
 
 
+async def wait_for_writer(store: Store) -> bool:
+    """Return whether writes succeed, at the latest after the takeover from a failed server."""
+    started_s = _CLOCK.monotonic_s()
+    while not await _reaches_writer(store):
+        if _CLOCK.monotonic_s() - started_s > _WITHOUT_WRITER_S_MAX:
+            return False
+        await _CLOCK.sleep(_INTERVAL_S)
+    return True
+
+
+async def _reaches_writer(store: Store) -> bool:
+    try:
+        async with asyncio.timeout(_RESPONSE_S_MAX):
+            await store.txn(_EMPTY_WRITE)
+    except (TimeoutError, DecubeError):
+        return False
+    return True
+
+
 class PostgresMonitor:
     """The result of the last probe of the store. `run` polls, so health checks never wait."""
 
@@ -98,7 +117,7 @@ class PostgresMonitor:
         written_s = _CLOCK.monotonic_s()
         while True:
             await self.poll()
-            if await self._reaches_writer():
+            if await _reaches_writer(self._store):
                 written_s, self._write_failure = _CLOCK.monotonic_s(), ""
             elif _CLOCK.monotonic_s() - written_s > _WITHOUT_WRITER_S_MAX:
                 self._write_failure = (
@@ -106,14 +125,6 @@ class PostgresMonitor:
                     "orders them cannot be used; see the log of this server"
                 )
             await _CLOCK.sleep(_INTERVAL_S)
-
-    async def _reaches_writer(self) -> bool:
-        try:
-            async with asyncio.timeout(_RESPONSE_S_MAX):
-                await self._store.txn(_EMPTY_WRITE)
-        except (TimeoutError, DecubeError):
-            return False
-        return True
 
     async def poll(self) -> None:
         """Probe the store once, and record its position."""

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 from decube.daemon.backends.backend import open_with_front_end
 from decube.daemon.backends.cluster_options import derive_certificates
 from decube.daemon.backends.local_member import LocalMember
+from decube.daemon.growth.founder import Founder
 from decube.daemon.growth.member import peer_address, with_peer_secrets
 from decube.daemon.growth.removal import find_server_to_remove, remove_from_list
 from decube.etcd_clusters.pki.certificates import files_of, renew_certificates
@@ -39,6 +40,8 @@ _CLOCK: Final = SystemClock()
 class PostgresStage:
     """Runs a listed server. All of them serve, whatever their number."""
 
+    _founder: Founder
+
     def __init__(self, registry: ServerRegistry, node: NodeState) -> None:
         self._registry = registry
         self._node = node
@@ -62,6 +65,8 @@ class PostgresStage:
             derived=derived.files,
             expects_data=has_had_data,
         )
+        self._founder = Founder(registry, backend.store)
+        await self._founder.check_start(is_first=not has_had_data)
         registry.save(backend="postgres")
         registry.store = backend.store
         with suppress(DecubeError):  # `run` repeats it
@@ -74,12 +79,15 @@ class PostgresStage:
         return backend._replace(tasks=(*backend.tasks, Task("etcd-certificates", renewer.run)))
 
     async def run(self) -> None:
-        """Follow the list, and return when this server was removed, or has new peer secrets."""
+        """Follow the list, and return when this server was removed or replaced, or must restart."""
         registry = self._registry
         while registry.state.own in registry.servers and not registry.must_restart:
-            await _CLOCK.sleep(_POLL_S)
             with suppress(DecubeError):  # other parts report a store that is down
+                await self._founder.claim()
+                if await self._founder.find_successor():
+                    return
                 await registry.synchronize()
+            await _CLOCK.sleep(_POLL_S)
 
     def _issue_certificates(self, directory: Path) -> ClusterTls:
         state = self._registry.state
