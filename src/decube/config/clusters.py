@@ -25,7 +25,7 @@ def runs_etcd_member(settings: Settings) -> bool:
 
 def is_joinable_on_postgres(settings: Settings) -> bool:
     """Return whether servers on PostgreSQL join each other, as with the backend `auto`."""
-    return settings.store.backend == "postgres" and settings.security.issue_certificates
+    return settings.store.uses_postgres and settings.security.issue_certificates
 
 
 def uses_derived_certificates(settings: Settings) -> bool:

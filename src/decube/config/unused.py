@@ -79,7 +79,7 @@ _CONDITIONS: Final = (
     ),
     _IneffectiveKeysRule(
         ("etcd.heartbeat_interval", "etcd.election_timeout"),
-        lambda settings: settings.store.backend in ("embedded", "postgres", "tikv"),
+        lambda settings: settings.store.implements_etcd,
         "this store has no elections of etcd",
     ),
     _IneffectiveKeysRule(
@@ -89,7 +89,7 @@ _CONDITIONS: Final = (
     ),
     _IneffectiveKeysRule(
         ("store.url",),
-        lambda settings: settings.store.backend != "postgres",
+        lambda settings: not settings.store.uses_postgres,
         "it applies to the backend postgres",
     ),
     _IneffectiveKeysRule(
@@ -99,7 +99,7 @@ _CONDITIONS: Final = (
     ),
     _IneffectiveKeysRule(
         ("store.username", "store.password"),
-        lambda settings: settings.store.backend in ("embedded", "postgres", "tikv"),
+        lambda settings: settings.store.implements_etcd,
         "it applies to the backends etcd and cluster",
     ),
     _IneffectiveKeysRule(

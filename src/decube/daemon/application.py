@@ -258,7 +258,7 @@ def _create_core_parts(
     maintenance = MaintenancePart(backend.store, resources, metrics)
     if backend.store_errors is not None:
         maintenance.add_monitor(backend.store_errors, node.alarm, node.report_storage_problem)
-    if settings.store.backend in ("embedded", "postgres", "tikv"):
+    if settings.store.implements_etcd:
         retention_s = settings.etcd.auto_compaction_retention.seconds
         maintenance.add_compaction(backend.own, retention_s)
         if settings.store.backend == "embedded":

@@ -59,7 +59,7 @@ class MachineRemover:
             was_retired=bool(await self.generation(name)),
             is_server=is_server,
             remaining_servers=len(servers.hosts) - 1 if servers and is_server else 0,
-            uses_postgres=is_server and self._node.settings.store.backend == "postgres",
+            uses_postgres=is_server and self._node.settings.store.uses_postgres,
             is_executor=await read_executor_session(self._store, name) is not None,
             tokens=tuple(token.metadata.name for token in await self._tokens_of(name)),
             old_servers=tuple(server for server in self.list_old_servers() if server != name),

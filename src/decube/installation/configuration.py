@@ -80,7 +80,7 @@ class ServerSettings:
     @property
     def uses_postgres(self) -> bool:
         """Whether the store is a database, so that servers need no etcd."""
-        return self.settings.store.backend == "postgres"
+        return self.settings.store.uses_postgres
 
     def networks(self, *, is_new: bool) -> ClusterNetworks | None:
         """Return the cluster's networks; None if only an existing cluster's store has them."""

@@ -89,14 +89,14 @@ class LocalServer:
     def restarts_in_turn(self) -> bool:
         """Return whether other servers of its store must keep running while this one restarts."""
         state = read_server_state(self.directory)
-        if state is not None and state.backend == "postgres":
+        if state is not None and state.uses_postgres:
             return len(state.server_list.servers) > 1
         return self.cluster() is not None
 
     def other_servers(self) -> dict[str, str]:
         """Return the URL of the REST API of each other server, by its name."""
         state = read_server_state(self.directory)
-        if state is not None and state.backend == "postgres":
+        if state is not None and state.uses_postgres:
             own = urlsplit(_url(self.info()["address"]))
             return {
                 server.name: f"{own.scheme}://{Address(server.host, own.port or 0)}"

@@ -49,6 +49,11 @@ class ServerState(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     founder: str = ""
     """On PostgreSQL, the id of the installation's first peer secret, once it has started."""
 
+    @property
+    def uses_postgres(self) -> bool:
+        """Whether the data is in PostgreSQL. During a move, the settings say so earlier."""
+        return self.backend == "postgres"
+
     def __repr__(self) -> str:
         return f"ServerState({self.own}, {self.backend}, {self.server_list})"
 
@@ -110,7 +115,7 @@ def prepare_first_server(
     state, own = read_server_state(directory), Server(name, host)
     if state is not None and (state.own == own or len(state.server_list.servers) > 1):
         return state
-    if has_member_data(directory) and not (state and state.backend == "postgres"):
+    if has_member_data(directory) and not (state and state.uses_postgres):
         raise Conflict(
             f"{directory} has the data of an etcd member, but no {SERVER_STATE_FILE}",
             hint="repeat `decube join`, or set store.backend to cluster if it ran with that",

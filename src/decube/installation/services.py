@@ -72,7 +72,7 @@ def is_server_waiting(layout: Layout) -> bool:
     """Return whether this server is a second or fourth one, which serves when one more joins."""
     state = read_server_state(layout.server_data)
     # After a removal from three or five, the last server of an even number still votes.
-    if state is None or state.backend == "postgres" or has_member_data(layout.server_data):
+    if state is None or state.uses_postgres or has_member_data(layout.server_data):
         return False
     servers = state.server_list.servers
     return len(servers) % 2 == 0 and servers[-1:] == (state.own,)

@@ -98,7 +98,7 @@ def _membership_advice(layout: "Layout", *, purge: bool, loses_quorum: bool) -> 
     name, roles = installation.name, installation.roles
     if "server" in roles and state and len(state.server_list.servers) == 1:
         outcome = "is gone, except for snapshots elsewhere" if purge else "is down"
-        if state.backend == "postgres":
+        if state.uses_postgres:
             outcome = "is down. Its data stays in PostgreSQL, and needs the cluster secret"
         return [f"This is the only server, so its cluster {outcome}."]
     advice = (

@@ -81,6 +81,16 @@ class StoreSettings(Section, frozen=True, kw_only=True):
     ] = parse_duration("10s")
 
     @property
+    def uses_postgres(self) -> bool:
+        """Whether the data is in the database of `url`."""
+        return self.backend == "postgres"
+
+    @property
+    def implements_etcd(self) -> bool:
+        """Whether this server implements etcd's API itself, so that no etcd runs."""
+        return self.backend == "embedded" or self.has_front_end
+
+    @property
     def has_front_end(self) -> bool:
         """Whether each server serves etcd's API on a shared store that does not have it."""
         return self.backend in ("postgres", "tikv")

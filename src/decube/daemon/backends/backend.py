@@ -154,7 +154,7 @@ async def open_with_front_end(  # noqa: PLR0913 - the last two are of an install
     recorded = read_position(directory.path)
     port, store = await open_front_end(node, listeners, resources, derived, recorded.database)
     backend = Backend(store, store, etcd=None, logs=logs, secrets=ServerSecrets(store, store.txn))
-    if node.settings.store.backend == "postgres":
+    if node.settings.store.uses_postgres:
         import_structlog()
         from decube.serving.part import Task  # noqa: PLC0415 - after structlog
 

@@ -96,9 +96,8 @@ async def _open_etcd_port(
         )
         listener = replace(listener, tls=tls)
     config = settings.store
-    is_postgres = config.backend == "postgres"
     options = FrontEndOptions(
-        postgres_url=config.url if is_postgres else None,
+        postgres_url=config.url if config.uses_postgres else None,
         postgres_position=postgres_position,
         endpoints=config.endpoints,
         ca_file=_optional_path(config.ca_file),
@@ -116,7 +115,7 @@ async def _open_etcd_port(
             raise StartFailure(error.message, ExitCode.STORE_MISSING, hint=hint) from error
         if error.details.get("reason") != "unreachable":
             raise
-        if is_postgres:
+        if config.uses_postgres:
             general = "check that PostgreSQL runs and that store.url is correct"
             hint = str(error.details.get("hint", general))
             raise StartFailure(error.message, ExitCode.STORE_UNREACHABLE, hint=hint) from error

@@ -41,7 +41,7 @@ def cluster_size(servers: int, current: int = 0) -> int:
 def resolve_settings(settings: Settings, state: ServerState) -> Settings:
     """Return the settings with the server's identity, and its backend instead of `auto`."""
     node = replace(settings.node, id=state.own.name, advertise_host=state.own.host)
-    backend = "postgres" if settings.store.backend == "postgres" else state.backend
+    backend = "postgres" if settings.store.uses_postgres else state.backend
     if backend != "embedded" and node.listen_address.is_loopback:
         # The other servers are its clients. It accepts only their certificates.
         node = replace(node, listen_address=Address(ALL_INTERFACES, node.listen_address.port))

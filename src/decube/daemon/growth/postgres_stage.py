@@ -56,7 +56,7 @@ class PostgresStage:
         node, registry = self._node, self._registry
         self._reject_removed_server()
         derived = await asyncio.to_thread(self._issue_certificates, directory.path)
-        has_had_data = registry.state.backend != "postgres" or len(registry.servers) > 1
+        has_had_data = not registry.state.uses_postgres or len(registry.servers) > 1
         backend = await open_with_front_end(
             directory,
             listeners,

@@ -138,7 +138,7 @@ class ServerRegistry:
         await self.share_secrets()
         secrets = self._read_secrets().confirmed
         grant = ServerGrant(self.state.server_list, waits_for, secrets, self.state.peer_secret)
-        return grant._replace(backend="postgres") if self.state.backend == "postgres" else grant
+        return grant._replace(backend="postgres") if self.state.uses_postgres else grant
 
     async def remove(self, name: str, *, dry_run: bool) -> bool:
         """Remove a server and its member; return whether it was listed. Raises `Conflict`."""
@@ -149,7 +149,7 @@ class ServerRegistry:
         return True
 
     async def _reason_to_wait(self, server: Server, listed: ServerList) -> str:
-        if self.state.backend == "postgres":
+        if self.state.uses_postgres:
             return ""
         count = len(listed.servers)
         if self.state.backend == "embedded" and count < MEMBERS_MIN:
@@ -173,7 +173,7 @@ class ServerRegistry:
         merged = await self._update_encrypted(_LIST_KEY, ServerList, merge)
         if merged.generation >= self.state.server_list.generation:
             self.save(server_list=merged)
-        if self.state.backend != "postgres":
+        if not self.state.uses_postgres:
             await self._share_size(None)
         self.save(previous_hosts=())
 

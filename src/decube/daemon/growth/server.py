@@ -48,7 +48,7 @@ class GrowingServer:
     def __init__(self, loaded: LoadedSettings, directory: Path) -> None:
         """Read or create the state in a locked data directory. Raises `DecubeError`."""
         state = _load_state(loaded, directory)
-        if state.backend == "postgres" and loaded.settings.store.backend == "auto":
+        if state.uses_postgres and loaded.settings.store.backend == "auto":
             raise Invalid(
                 "store.backend is auto, but the data of this server is in PostgreSQL",
                 field="store.backend",
@@ -99,7 +99,7 @@ class GrowingServer:
         from decube.daemon.growth import conversion  # noqa: PLC0415 - after structlog
         from decube.serving.part import Task  # noqa: PLC0415
 
-        if node.settings.store.backend == "postgres":
+        if node.settings.store.uses_postgres:
             from decube.daemon.growth.postgres_stage import PostgresStage  # noqa: PLC0415
 
             stage = PostgresStage(self._registry, node)
@@ -153,5 +153,4 @@ def _load_state(loaded: LoadedSettings, directory: Path) -> ServerState:
     if not host and state and not Address(state.own.host, 0).is_loopback:
         host = state.own.host if is_own_host(state.own.host) else ""
     host = host or advertised_address(settings.orchestrator.address, "").host
-    uses_postgres = settings.store.backend == "postgres"
-    return prepare_first_server(directory, name, host, uses_postgres=uses_postgres)
+    return prepare_first_server(directory, name, host, uses_postgres=settings.store.uses_postgres)

@@ -53,7 +53,7 @@ async def find_etcd_problems(node: NodeState, etcd: Store, timeline: EtcdTimelin
     """Return an outage of etcd, and a loss of its data within the last day."""
     problem = partial(Problem, kind="Server", resource="nodeinfo", name=node.node_info().node_id)
     subject = f"etcd at {', '.join(node.settings.store.endpoints)}"
-    is_postgres = node.settings.store.backend == "postgres"
+    is_postgres = node.settings.store.uses_postgres
     if is_postgres:
         subject = f"PostgreSQL at {', '.join(map(str, store_addresses(node.settings))) or 'socket'}"
     problems = []

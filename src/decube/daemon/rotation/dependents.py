@@ -120,7 +120,7 @@ class DependentFinder:
             found.append(Dependent("servers", f"{unnamed} more", "run an earlier release"))
         if name == "etcd-ca" and registry is not None:
             reason = "is down or a spare: start it, or remove it with `decube cluster remove`"
-            if context.node.settings.store.backend == "postgres":
+            if context.node.settings.store.uses_postgres:
                 reason = "is down: start it, or remove it with `decube nodes retire`"
             down = set(registry.names) - {server.name for server in servers}
             found += [Dependent("servers", server, reason) for server in sorted(down)]

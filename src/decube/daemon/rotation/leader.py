@@ -56,7 +56,7 @@ def obstacle_to(context: RotationContext, name: KeyName) -> str:
         if registry is None:
             return "the cluster has one only with store.backend auto"
         is_single = len(registry.names) == 1 and node.settings.store.backend == "embedded"
-        needs_quorum = not is_single and node.settings.store.backend != "postgres"
+        needs_quorum = not is_single and not node.settings.store.uses_postgres
         if needs_quorum and len(registry.names) < MEMBERS_MIN:
             return "its servers restart one by one, which needs three: let another one join"
     if name == "cluster-secret":
