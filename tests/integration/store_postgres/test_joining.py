@@ -97,7 +97,7 @@ def test_another_first_server_starts_only_in_place_of_the_earlier_ones(tmp_path:
         first.stop()
         second.stop()
         output = failure(new, ExitCode.SECRET_MISSING)
-        assert "decube join" in output
+        assert "`decube join --as server`. If all are lost" in output
         assert "--lost-secret" not in output
 
         shutil.copy(first.data / "cluster-secret.key", new.data)
