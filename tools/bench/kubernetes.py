@@ -38,21 +38,24 @@ PHASES = (
 CANNOT_BE_MEASURED = (FailedError, FileNotFoundError, NotReadyError, TimeoutExpired)
 
 
-def phases(server: Server, bench: Bench) -> dict[str, Sample]:
+def phases(server: Server, bench: Bench, objects: int, lists: int) -> dict[str, Sample]:
     """Run all phases on an empty server."""
-    flags = {"objects": bench.sized(50_000), "lists": bench.sized(2_000)}
+    flags = {"objects": bench.sized(objects), "lists": bench.sized(lists)}
     return {name: sample(m) for name, m in kubeload(server, "transactions", **flags).items()}
 
 
 def in_turn(
-    bench: Bench, servers: dict[str, Callable[[Path], AbstractContextManager[Server]]]
+    bench: Bench,
+    servers: dict[str, Callable[[Path], AbstractContextManager[Server]]],
+    objects: int = 50_000,
+    lists: int = 2_000,
 ) -> dict[str, dict[str, Sample]]:
     """Run every server in turn with empty data; return medians by server and phase."""
     runs: dict[str, list[dict[str, Sample]]] = {name: [] for name in servers}
     for turn in range(bench.rounds):
         for name, start in servers.items():
             with start(bench.directory / name) as server:
-                runs[name].append(phases(server, bench))
+                runs[name].append(phases(server, bench, objects, lists))
             for phase, got in runs[name][-1].items():
                 print(f"  {phase}, round {turn + 1}, {name}: {got}", flush=True)
     return {

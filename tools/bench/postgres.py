@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import os
 import time
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from tools.bench import processes
 from tools.bench.figures import Bench, Row, Section, amount, table, verdict
-from tools.bench.kubernetes import PHASES
-from tools.bench.programs import FailedError, held, kubeload, kubeload_command, sample
+from tools.bench.kubernetes import PHASES, in_turn
+from tools.bench.programs import FailedError, held, kubeload_command
 from tools.postgres import Postgres
 
 if TYPE_CHECKING:
@@ -21,7 +22,8 @@ if TYPE_CHECKING:
 ABOUT: Final = """\
 Kubernetes' load, as above, with {objects:,} objects, on `store.backend: postgres` and on kine.
 Both use one PostgreSQL {version} on the same machine, with its default durability and a new
-database for each, once. Autovacuum looks every 5 seconds, so that the planner has statistics.
+database for each round. Autovacuum looks every 5 seconds, so that the planner has statistics.
+kine has a fixed pool of {pool} connections, with which it is faster than with its default.
 The CPU times do not include PostgreSQL's. The load average at the start was {load:.1f}."""
 ABOUT_TABLES: Final = """\
 {rate} puts of 512 bytes per second on {keys:,} keys, with a history of {retention}, and with
@@ -30,8 +32,8 @@ largest size in the last third of the run with that in the second third: without
 would be 1.5x."""
 RATE_TARGET: Final = 3.0
 GROWTH_TARGET: Final = 1.1
-# kine opens a connection for each waiting request.
-_SETTINGS: Final = {"max_connections": "400", "autovacuum_naptime": "5"}
+_SETTINGS: Final = {"autovacuum_naptime": "5"}
+_OBJECTS, _LISTS = 10_000, 300
 _RATE, _KEYS, _RETENTION, _MINUTES = 500, 5_000, "30s", 9
 _SIZES: Final = (
     "SELECT pg_total_relation_size('decube.keys'), pg_total_relation_size('decube.replaced'), "
@@ -40,18 +42,14 @@ _SIZES: Final = (
 
 
 def measure(bench: Bench) -> Section:
-    """Measure both once. The sizes are smaller than for etcd, because kine's lists are slow."""
-    load, objects = os.getloadavg()[0], bench.sized(10_000)
-    found = {}
+    """Measure both in turn. The sizes are smaller than for etcd, because kine's lists are slow."""
+    load, objects = os.getloadavg()[0], bench.sized(_OBJECTS)
     with Postgres(origin=None, is_standby=False, parent=bench.directory, **_SETTINGS) as postgres:
         version = postgres.sql("SHOW server_version")
-        for name in ("decube", "kine"):
-            with _start(postgres, name, bench.directory / name) as server:
-                done = kubeload(server, "transactions", objects=objects, lists=bench.sized(300))
-            found[name] = {phase: sample(result) for phase, result in done.items()}
-            for phase, got in found[name].items():
-                print(f"  {phase}, {name}: {got}", flush=True)
-    about = ABOUT.format(objects=objects, version=version, load=load)
+        servers = {name: partial(_start, postgres, name) for name in ("kine", "decube")}
+        found = in_turn(bench, servers, _OBJECTS, _LISTS)
+    pool = processes.KINE_CONNECTIONS
+    about = ABOUT.format(objects=objects, version=version, pool=pool, load=load)
     section = Section("A store in PostgreSQL", about)
     for phase, name, *_ in PHASES:
         peer, own = found["kine"][phase], found["decube"][phase]

@@ -26,6 +26,8 @@ REST_SECONDS_MAX = 60.0
 REST_WINDOW_S = 1.0
 # kine's defaults, plus a sync of every commit and a long timeout for many writers.
 KINE_OPTIONS = "?_journal=WAL&cache=shared&_txlock=immediate&_synchronous=FULL&_busy_timeout=300000"
+KINE_CONNECTIONS = 16
+"""To PostgreSQL. On two cores, kine is faster with these than with 64."""
 
 
 @dataclass
@@ -175,6 +177,8 @@ def kine(directory: Path, url: str = "") -> Iterator[Server]:
         f"--endpoint={endpoint}",
         f"--metrics-bind-address=127.0.0.1:{metrics}",
     ]
+    if url:  # By default it opens a connection for each waiting request, and keeps only 20.
+        command += (f"--datastore-max-{s}-connections={KINE_CONNECTIONS}" for s in ("idle", "open"))
     process = ServerProcess(command, f"http://127.0.0.1:{metrics}/metrics", directory / "kine.log")
     with running("kine" if url else "kine, sqlite", process, {"etcd": port}) as server:
         yield server
