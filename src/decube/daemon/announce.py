@@ -11,6 +11,7 @@ import structlog
 
 from decube.config.listeners import ListenerName, listener_tls_settings
 from decube.config.warnings import collect_config_warnings
+from decube.daemon.backends.postgres import POSITION_FILE
 from decube.daemon.node_state import with_scheme
 from decube.kit.banner import format_banner, own_command
 
@@ -35,6 +36,13 @@ def log_warnings(
             " kept, but not served",
             hint=f"start it with --orchestrator, or delete {_kubeconfig(data_directory)}",
             setting="orchestrator.enabled",
+        )
+    if loaded.settings.store.backend == "embedded" and (data_directory / POSITION_FILE).exists():
+        _log.warning(
+            "this server has used PostgreSQL, but now serves its embedded store, which has none of"
+            " the writes to that database",
+            hint=f"set store.backend to postgres, or delete {data_directory / POSITION_FILE}",
+            setting="store.backend",
         )
     if was_primary:
         _log.warning(

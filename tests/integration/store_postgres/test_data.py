@@ -80,3 +80,16 @@ def test_a_snapshot_is_restored_into_an_empty_database_and_into_a_directory(
             node.ensure_started()
             assert cli_of(node)("pods", "get", "web").returncode == 0
             assert revision_of(node) > revision + 900_000_000
+
+
+def test_a_server_that_has_lost_its_backend_setting_says_so(
+    postgres: Postgres, tmp_path: Path
+) -> None:
+    with PostgresNode(tmp_path, postgres.url) as server:
+        server.ensure_started()
+        assert cli_of(server)("pods", "create", "web").returncode == 0
+        server.stop()
+        assert "has used PostgreSQL" not in server.log.read_text()
+    with NodeProcess(tmp_path) as server:
+        server.ensure_started()
+        assert "has used PostgreSQL" in server.log.read_text()
