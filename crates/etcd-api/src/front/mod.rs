@@ -239,6 +239,6 @@ fn unsupported(method: Method) -> Status {
     let name = method.name();
     Status::new(
         Code::Unimplemented,
-        format!("etcdserver: {name} is not available with store.backend tikv"),
+        format!("etcdserver: {name} is not available with store.backend tikv or postgres"),
     )
 }
