@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.client.routes import LEASES
@@ -14,6 +13,8 @@ if TYPE_CHECKING:
 
 _NAME: Final = "decube-upgrade"
 _TTL_S_MIN: Final = 600
+_RELEASE_TRIES: Final = 3
+_RELEASE_TIMEOUT_S: Final = 10.0
 
 
 def acquire(server: LocalServer, holder: str, duration_s: float) -> None:
@@ -31,9 +32,20 @@ def acquire(server: LocalServer, holder: str, duration_s: float) -> None:
         ) from error
 
 
-def release(server: LocalServer, holder: str) -> None:
-    """Give up the lease if this machine has it. After a failure it expires instead."""
-    with suppress(DecubeError):
-        client = server.client()
-        for lease in client.call("GET", LEASES, query={"name": _NAME, "holder": holder})["leases"]:
-            client.call("DELETE", f"{LEASES}/{lease['id']}")
+def release(server: LocalServer, holder: str) -> str:
+    """Give up the lease if this machine has it. Return why that has failed, or "".
+
+    After a failure it expires instead. A server that has just restarted can be slow.
+    """
+    problem = ""
+    for _ in range(_RELEASE_TRIES):
+        try:
+            client = server.client(_RELEASE_TIMEOUT_S)
+            listed = client.call("GET", LEASES, query={"name": _NAME, "holder": holder})
+            for lease in listed["leases"]:
+                client.call("DELETE", f"{LEASES}/{lease['id']}")
+        except DecubeError as error:
+            problem = error.message
+        else:
+            return ""
+    return problem

@@ -26,7 +26,7 @@ from decube.installation.releases import select_release
 from decube.installation.steps import exclusive_changes, file_step, restart_service
 from decube.installation.units import is_written_by_decube
 from decube.installation.upgrade import cluster_lock, restore, service
-from decube.installation.upgrade.health import find_problem, responding_server
+from decube.installation.upgrade.health import find_problem
 from decube.installation.upgrade.pruning import prune_releases, release_of_process
 from decube.installation.upgrade.record import Fallback, read_upgrade, write_upgrade
 from decube.installation.waiting import RESTARTS_MAX, wait_until_working
@@ -281,8 +281,11 @@ class _Procedure:
 
     def _finish(self, outcome: Outcome, reason: str = "") -> None:
         upgrade, fallback = self._upgrade, self._upgrade.fallback
-        if server := responding_server(self._layout, self._installation):
-            cluster_lock.release(server, self._installation.name)
+        server = LocalServer(self._layout.server_data)
+        if "server" in self._installation.roles and server.has_rest_api:
+            problem = cluster_lock.release(server, self._installation.name)
+            if problem and outcome == "succeeded":
+                self._say(f"warning: other servers may have to wait for their turn: {problem}")
         if outcome == "succeeded":
             with suppress(OSError):  # The next upgrade tries again.
                 restore.remove_log_copies(
