@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from decube.agent.node_state.lease import RENEW_INTERVAL_S, Heartbeat
+from decube.agent.node_state.lease import RENEW_INTERVAL_S, NodeLeaseRenewer
 from decube.agent.node_state.pod_status import patch_pod_status
 from decube.agent.simulation.nodes import SimulatedNodeTemplate, new_node
 from decube.client.destination import FailoverList, ServerAddress
@@ -144,7 +144,7 @@ class ReplayedAgent:
         self.is_synced = False
         self._opened_s = self._heartbeat_s = 0.0
         self._config, self._number, self._totals = config, number, totals
-        self._heartbeat = Heartbeat(self.api.with_timeout(_HEARTBEAT_TIMEOUT_S), name)
+        self._heartbeat = NodeLeaseRenewer(self.api.with_timeout(_HEARTBEAT_TIMEOUT_S), name)
         self._owner = node_owner_reference(node)
         self._pods: dict[str, float] = {}
         """The time of each one's creation, by its name."""

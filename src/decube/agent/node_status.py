@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 import structlog
 
-from decube.agent.node_state.lease import RENEW_INTERVAL_S, Heartbeat
+from decube.agent.node_state.lease import RENEW_INTERVAL_S, NodeLeaseRenewer
 from decube.agent.node_state.problems import NETWORK_UNAVAILABLE
 from decube.agent.node_status_builder import NodeStatusBuilder, new_condition_timestamps
 from decube.agent.runtime.node_features import read_runtime_handlers_and_features
@@ -79,7 +79,7 @@ class NodeStatusUpdater:
         self._reported_conditions: list[NodeCondition] | None = None
         self._reported_at_s = 0.0
         self._is_shutting_down = False
-        self._heartbeat = Heartbeat(self._api, host.name)
+        self._heartbeat = NodeLeaseRenewer(self._api, host.name)
         self._is_ready = self._was_ready = False
         self._is_registered = self._is_unschedulable = False
         self._written_conditions: list[NodeCondition] = []

@@ -12,7 +12,7 @@ import pytest
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import WAIT_S_MAX
 
-from decube.agent.node_state.lease import Heartbeat
+from decube.agent.node_state.lease import NodeLeaseRenewer
 from decube.agent.node_state.watch_stream import WatchStream
 from decube.client.http_client import Request, Response
 from decube.client.kubernetes.client import KubernetesClient
@@ -59,7 +59,7 @@ async def api(server: Orchestrator) -> AsyncIterator[RecordingClient]:
 async def test_a_heartbeat_is_one_request_unless_the_lease_has_changed(
     server: Orchestrator, api: RecordingClient
 ) -> None:
-    heartbeat, key = Heartbeat(api, "one"), (NODE_LEASE_NAMESPACE, "one")
+    heartbeat, key = NodeLeaseRenewer(api, "one"), (NODE_LEASE_NAMESPACE, "one")
 
     async def methods_of_heartbeat() -> list[str]:
         api.sent.clear()

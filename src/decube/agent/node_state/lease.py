@@ -59,7 +59,7 @@ async def renew_lease(api: KubernetesClient, lease: Lease, now: datetime) -> Lea
     return await api.update(LEASES, NODE_LEASE_NAMESPACE, name_of(lease), renewed)
 
 
-class Heartbeat:
+class NodeLeaseRenewer:
     """Renews a node's Lease, with one request also after an outage.
 
     A retry that read the Lease first would triple the load on a server that is too slow already.
