@@ -103,8 +103,9 @@ class HttpClient:
                 if idle := self._pool.take(server):
                     with suppress(OSError, EOFError):
                         return await self._send_and_release(idle, server, message)
+                # Not through the pool, which would take it for a replacement of the idle one.
                 with closing(await connect(destination)) as connection:
-                    return await self._send_and_release(connection, server, message)
+                    return await _exchange(connection, message)
 
     @asynccontextmanager
     async def stream(
@@ -228,10 +229,7 @@ class HttpClient:
         self, connection: Connection, server: ServerAddress | None, message: bytes
     ) -> Response:
         try:
-            await connection.send(message)
-            body, encoding = await connection.read_body(), connection.header("content-encoding")
-            warnings = tuple(value for name, value in connection.headers if name == "warning")
-            return Response(connection.status, decompress_body(body, encoding), warnings)
+            return await _exchange(connection, message)
         finally:
             self._pool.release(connection, server)
             self._pool.close_idle_connections(_SPARE_CONNECTION_S_MAX)
@@ -281,6 +279,13 @@ class HttpClient:
             with suppress(OSError, EOFError):  # also a timeout
                 return await connect_to(server, self._destination.connect_timeout_s / 3), server
         return await connect_to(last, self._destination.connect_timeout_s), last
+
+
+async def _exchange(connection: Connection, message: bytes) -> Response:
+    await connection.send(message)
+    body, encoding = await connection.read_body(), connection.header("content-encoding")
+    warnings = tuple(value for name, value in connection.headers if name == "warning")
+    return Response(connection.status, decompress_body(body, encoding), warnings)
 
 
 def encode_request(destination: Destination, request: Request, token: str = "") -> bytes:

@@ -94,3 +94,15 @@ async def test_a_request_to_one_server_borrows_a_connection_and_never_fails_over
             ]
     assert [each[:2] for each in responses] == [(503, b"1"), (200, b"1"), (503, b"2"), (200, b"1")]
     assert servers.all() == (current, other)
+
+
+async def test_a_request_to_another_server_leaves_the_only_connection_open() -> None:
+    clock = ManualClock()
+    async with numbering_server() as current, numbering_server() as other:
+        servers = FailoverList([current, other])
+        destination = Destination("the servers", "", None, "", None, None, failover=servers)
+        with closing(HttpClient(destination, clock=clock)) as http:
+            await http.send(GET, token="", timeout_s=10)
+            await clock.advance(9)
+            await http.send_to(other, GET, token="", timeout_s=10)
+            assert (await http.send(GET, token="", timeout_s=10)).body == b"1"
