@@ -150,6 +150,23 @@ async def test_a_claim_is_not_reserved_for_a_pod_on_another_node(plane: ControlP
     assert consumers() == ["first", "here"]
 
 
+async def test_a_claim_is_reserved_once_the_node_has_its_labels(plane: ControlPlane) -> None:
+    for node in "ab":
+        await add_node(plane, node)
+    await update(plane, "Node", "a", "metadata", labels={"rack": "1"})
+    in_rack = {"matchExpressions": [{"key": "rack", "operator": "Exists"}]}
+    devices = new_slice("rack", "one", nodeSelector={"nodeSelectorTerms": [in_rack]})
+    del devices["spec"]["nodeName"]
+    for item in (devices, new_claim("shared"), new_pod("first", "shared")):
+        await plane.create(item)
+    await plane.until(lambda: nodes(plane), "the pod is bound")
+    await plane.create(new_pod("early", "shared", nodeName="b"))
+    await plane.create(new_pod("later", "shared", nodeName="a"))
+    await plane.until(lambda: len(consumers_of(plane.all("ResourceClaim")[0])) == 2, "two have it")
+    await update(plane, "Node", "b", "metadata", labels={"rack": "1"})
+    await plane.until(lambda: len(consumers_of(plane.all("ResourceClaim")[0])) == 3, "all have it")
+
+
 async def test_a_pod_waits_for_its_template(plane: ControlPlane) -> None:
     await add_node(plane, "a", "one")
     await plane.create(new_pod("early", "template/late"))

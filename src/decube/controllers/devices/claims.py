@@ -83,6 +83,8 @@ def _claims_and_templates_of(pod: CachedObject[Pod]) -> list[tuple[str, str]]:
     ]
 
 
+_NODE_RETRY_S: Final = 5.0
+"""Nodes are not watched, but one can get the labels that a claim's allocation requires."""
 _PODS_BY_REFERENCE: Final = ObjectIndex(PODS, _claims_and_templates_of)
 
 
@@ -116,8 +118,12 @@ class ResourceClaimController(Controller[Pod]):
         reserve = partial(_with_reservation, pod=pod, node_labels=labels)
         for name in resource_claim_names_of_pod(pod):
             claim = snapshot.get(RESOURCE_CLAIMS, namespace_of(pod), name)
-            if claim is not None and reserve(claim) is not claim:
+            if claim is None or "allocation" not in claim.get("status", {}):
+                continue
+            if reserve(claim) is not claim:
                 plan.steps.append(plan_update(claim, reserve, "status"))
+            elif all(item.get("uid") != uid_of(pod) for item in consumers_of(claim)):
+                plan.requeue_after_s = _NODE_RETRY_S
         return plan
 
 
