@@ -116,8 +116,9 @@ class UsageHistory:
             self._write_buffered(list(self._buffered))
 
     def _write_buffered(self, keys: Iterable[tuple[Series, int]]) -> None:
-        for series, minute in keys:
-            self._add(series, minute, self._buffered.pop((series, minute)), is_summed=True)
+        # All are taken first, so that a failing disk does not make the buffer grow.
+        for (series, minute), values in [(key, self._buffered.pop(key)) for key in keys]:
+            self._add(series, minute, values, is_summed=True)
 
     def _add(self, series: Series, minute: int, values: Values, *, is_summed: bool) -> bool:
         name = series.file_name
