@@ -16,9 +16,8 @@ short interruption, and then end as well.
 from __future__ import annotations
 
 import asyncio
-import math
 from dataclasses import dataclass, field
-from itertools import count
+from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import structlog
@@ -26,7 +25,7 @@ import structlog
 from decube.kit.errors import DecubeError, Denied, Exhausted, Internal, Unauthenticated
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Hashable, Iterator
+    from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator
 
     from decube.kit.clock import Clock
 
@@ -63,8 +62,6 @@ Revocation = asyncio.Future[DecubeError]
 class _CredentialStreams:
     """The open streams of one credential. `due` has those that await reauthorization."""
 
-    node_number: int | None = None
-    """If the credential is a node's, this decides its turn."""
     permits: dict[Revocation, Permit] = field(default_factory=dict)
     due: dict[Revocation, float] = field(default_factory=dict)
     version: object = None
@@ -77,51 +74,50 @@ class OpenStreams:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._groups: dict[Hashable, _CredentialStreams] = {}
+        self._node_groups: dict[Hashable, _CredentialStreams] = {}
+        """The groups of nodes, which are not in `_groups`, in the order of their turns."""
         self._has_streams = asyncio.Event()
         self._checks = 0
-        self._node_numbers = count()
 
     def add(self, permit: Permit) -> Revocation:
         """Keep reauthorizing a stream until the returned future is done. Cancel it at the end."""
         revocation: Revocation = asyncio.get_running_loop().create_future()
-        group = self._groups.get(permit.credential)
-        if group is None:
-            number = next(self._node_numbers) if permit.is_of_node else None
-            group = self._groups[permit.credential] = _CredentialStreams(number)
+        groups = self._node_groups if permit.is_of_node else self._groups
+        if (group := groups.get(permit.credential)) is None:
+            group = groups[permit.credential] = _CredentialStreams()
         group.permits[revocation] = permit
         group.due[revocation] = self._clock.monotonic_s()
-        revocation.add_done_callback(lambda _: self._remove_stream(permit.credential, revocation))
+        revocation.add_done_callback(lambda _: self._remove_stream(permit, revocation))
         self._has_streams.set()
         return revocation
 
-    def _remove_stream(self, credential: Hashable, revocation: Revocation) -> None:
-        group = self._groups[credential]
+    def _remove_stream(self, permit: Permit, revocation: Revocation) -> None:
+        groups = self._node_groups if permit.is_of_node else self._groups
+        group = groups[permit.credential]
         del group.permits[revocation]
         group.due.pop(revocation, None)
         if not group.permits:
-            del self._groups[credential]
-        if not self._groups:
+            del groups[permit.credential]
+        if not self._groups and not self._node_groups:
             self._has_streams.clear()
 
     async def run(self) -> None:
         """Reauthorize all streams at each interval. A slow check does not delay the next round."""
         async with asyncio.TaskGroup() as tasks:
-            for round_number in count():
+            while True:
                 await self._has_streams.wait()
                 await self._clock.sleep(INTERVAL_S)
-                groups = iter(self._groups_of_round(round_number))
-                for _ in range(min(len(self._groups), _WORKERS_MAX)):
+                due = [*self._groups.values(), *self._take_turn_of_nodes()]
+                groups = iter(due)
+                for _ in range(min(len(due), _WORKERS_MAX)):
                     tasks.create_task(self._revalidate_all_streams(groups), name="open-streams")
 
-    def _groups_of_round(self, round_number: int) -> list[_CredentialStreams]:
-        groups = self._groups.values()
-        nodes = sum(group.node_number is not None for group in groups)
-        turns = max(1, math.ceil(nodes / _NODES_PER_ROUND))
-        return [
-            group
-            for group in groups
-            if group.node_number is None or (group.node_number - round_number) % turns == 0
-        ]
+    def _take_turn_of_nodes(self) -> Iterable[_CredentialStreams]:
+        """Return the groups of the nodes that have waited longest, and move them to the end."""
+        groups = self._node_groups
+        turn = {key: groups.pop(key) for key in list(islice(groups, _NODES_PER_ROUND))}
+        groups.update(turn)
+        return turn.values()
 
     async def _revalidate_all_streams(self, groups: Iterator[_CredentialStreams]) -> None:
         for group in groups:

@@ -21,6 +21,7 @@ from decube.client.kubernetes.errors import AGENT_UNREACHABLE
 from decube.kit.tasks import wait_for_any
 from decube.kube.errors import StatusError
 from decube.kube.metadata import name_of, namespace_of, uid_of
+from decube.serving.rest.streams import keepalive_delay_s
 from decube.serving.rest.transport.connection import (
     abort_connection,
     allow_pause,
@@ -154,7 +155,7 @@ class AgentConnectionBroker:
             while True:
                 line = b"\n"
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(_KEEPALIVE_S):
+                    async with asyncio.timeout(keepalive_delay_s(_KEEPALIVE_S)):
                         line = await queue.get()
                 yield line
         finally:

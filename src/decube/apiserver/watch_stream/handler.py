@@ -23,6 +23,7 @@ from decube.kube.kinds import NODES
 from decube.kube.watch_stream.messages import KEEPALIVE_S, StreamEvent, StreamRequest
 from decube.kube.watch_stream.views import VERSION_VIEW
 from decube.registry.cache.notifier import WatcherNotifier, WatcherWakeupQueue
+from decube.serving.rest.streams import keepalive_delay_s
 from decube.serving.rest.transport.connection import is_disconnected
 
 if TYPE_CHECKING:
@@ -233,7 +234,7 @@ class _Stream:
                 yield self._take_chunk()
                 if self._lines:
                     await asyncio.sleep(0)  # `send` does not wait for a fast client.
-            elif not await self.notifier.wait(KEEPALIVE_S):
+            elif not await self.notifier.wait(keepalive_delay_s(KEEPALIVE_S)):
                 yield b"\n"
 
     def _take_chunk(self) -> bytes:

@@ -86,6 +86,11 @@ def until_stream_ends(scope: Scope, drain: Drain, revocation: Revocation) -> Ite
             on_disconnect(scope, None)
 
 
+def keepalive_delay_s(interval_s: float) -> float:
+    """Shorten an interval to end at a whole second, so that many idle streams share a wake-up."""
+    return interval_s - (asyncio.get_running_loop().time() + interval_s) % 1
+
+
 async def wait_for_disconnect(receive: Callable[[], Awaitable[Mapping[str, object]]]) -> None:
     """Return when the client has disconnected."""
     while (await receive())["type"] != "http.disconnect":
