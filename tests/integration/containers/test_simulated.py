@@ -12,7 +12,7 @@ import pytest
 import pytest_asyncio
 from tests.support.nodes.containerd import IMAGE
 from tests.support.nodes.simulated_runtime import SimulatedRuntime
-from tests.support.waiting import WAIT_S_MAX
+from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.containers.client import ContainerRuntime
 from decube.containers.containerd_paths import listener_pid
@@ -113,4 +113,4 @@ async def test_exec_has_default_signals_and_leaks_no_descriptors(
     for _ in range(3):
         with pytest.raises(DecubeError, match="not found"):
             await runtime.exec_sync(container, ("missing",), WAIT_S_MAX)
-    assert count_descriptors() <= before
+    wait_until(lambda: count_descriptors() <= before, "the descriptors are closed")

@@ -12,7 +12,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.support.access.secured import owner_of, succeed
 from tests.support.network import floods
 from tests.support.pb.decube import decube_pb2_grpc
-from tests.support.waiting import WAIT_S_MAX
+from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.pb.decube import decube_pb2
 
@@ -80,7 +80,15 @@ class SignedInUser:
 
     def port_metric(self, name: str) -> Counter[tuple[str, str]]:
         """Return `decube_port_NAME` by port and share."""
-        page = self.request("rest", "GET", "/metrics").raise_for_status().text
+        responses: list[httpx2.Response] = []
+
+        def is_admitted() -> bool:
+            # At the start of a flood, evicted requests can fill the share of new connections.
+            responses.append(self.request("rest", "GET", "/metrics"))
+            return responses[-1].status_code != 429
+
+        wait_until(is_admitted, "the metrics can be read")
+        page = responses[-1].raise_for_status().text
         lines = "\n".join(line for line in page.splitlines() if f"decube_port_{name}{{" in line)
         return Counter(
             {
