@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Final, Literal
 from urllib.parse import urlsplit
 
 import pytest
-from playwright.sync_api import sync_playwright
+from playwright.sync_api import expect, sync_playwright
 from tests.support.tools import require
+from tests.support.waiting import WAIT_S_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -54,6 +55,8 @@ CHROMIUM_OPTIONS: Final = (
 def browser() -> Iterator[Browser]:
     """Run a browser without a window."""
     chromium = require("chromium")
+    # Playwright's assertions wait for 5 s, in which a busy machine may not load a page.
+    expect.set_options(timeout=WAIT_S_MAX * 1000)
     with sync_playwright() as playwright:
         running = playwright.chromium.launch(executable_path=chromium, args=CHROMIUM_OPTIONS)
         yield running

@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     SignIn = Callable[[str, str], Page]
 
 MARKUP = "<img src=x onerror=alert(1)>"
-WAIT_MS = 30_000
 RESTART = {
     "name": "restart",
     "labels": {"tier": "web"},
@@ -183,7 +182,7 @@ def open_link(page: Page, name: str) -> None:
 
 
 def expect_first_column(page: Page, *texts: str) -> None:
-    expect(page.locator("tbody tr > :first-child")).to_have_text(list(texts), timeout=WAIT_MS)
+    expect(page.locator("tbody tr > :first-child")).to_have_text(list(texts))
 
 
 def buttons_of(page: Page) -> list[str]:
@@ -344,10 +343,10 @@ def test_a_source_shows_its_commit_and_why_a_sync_failed(
         teams.decube("jobs", "sources", "add", "shop/ops", host.url)
         page = sign_in("ed", "jobs")
         sources = page.get_by_role("region", name="Sources")
-        expect(sources).to_contain_text(commit[:12], timeout=WAIT_MS)
+        expect(sources).to_contain_text(commit[:12])
         host.commit({"<img src=x>.yaml": "name: ["})
         sources.get_by_role("button", name="Sync").click()
-        expect(sources).to_contain_text("<img src=x>.yaml is neither YAML", timeout=WAIT_MS)
+        expect(sources).to_contain_text("<img src=x>.yaml is neither YAML")
         assert accessibility_problems(page) == []
         page.get_by_role("link", name="shop/hello").click()
         expect(page.get_by_text(f"shop/ops: hello.yaml of commit {commit[:12]}")).to_be_visible()

@@ -99,7 +99,7 @@ def test_a_reader_navigates_searches_and_copies_without_another_host(node: NodeP
         page.get_by_role("button", name="Search").first.click()
         for words, name in FIRST_RESULTS.items():
             first = search(page, words).first
-            expect(first).to_have_attribute("href", re.compile(rf"/{name}\.html"), timeout=30_000)
+            expect(first).to_have_attribute("href", re.compile(rf"/{name}\.html"))
         first.click()
         page.wait_for_url("**/manual/schedules.html*")
 
@@ -113,7 +113,7 @@ def test_everyday_questions_take_one_click_or_one_search(node: NodeProcess) -> N
             name, mark, anchor = answer.partition("#")
             expect(tasks.locator(f'a[href="{name}.html{mark}{anchor}"]')).to_have_count(1)
             address = re.compile(rf"/{name}\.html\?[^#]*{mark}{anchor}$")
-            expect(search(page, question).first).to_have_attribute("href", address, timeout=30_000)
+            expect(search(page, question).first).to_have_attribute("href", address)
 
 
 def test_the_command_gives_the_same_answers() -> None:
