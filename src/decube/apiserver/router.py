@@ -108,6 +108,7 @@ if TYPE_CHECKING:
     from decube.registry.cache.watch_caches import WatchCacheManager
     from decube.registry.options import WriteOptions
     from decube.registry.service import Registry
+    from decube.serving.rest.streams import Drain
     from decube.store.protocol import Store
 
 VERSION: Final = {
@@ -162,6 +163,7 @@ class Router:
         links: AgentConnectionBroker,
         readiness: ApiServerReadinessTracker,
         aggregator: Aggregator,
+        drain: Drain,
         limits: InFlightLimits = DEFAULT_LIMITS,
         registrar: MachineRegistrar | None = None,
         is_store_remote: Callable[[], bool] = lambda: False,
@@ -170,6 +172,7 @@ class Router:
         self._flow_control = FlowControlFilter(watch_caches, clock)
         self.prometheus = MetricsHandler(readiness, self._flow_control)
         self._aggregator = aggregator
+        self._drain = drain
         self.watch_caches = watch_caches
         self._catalogue = self._published_kinds = watch_caches.catalogue
         self._disable_optional_paths()
@@ -364,7 +367,7 @@ class Router:
     def _watch_streams(self) -> WatchStreamHandler:
         from decube.apiserver.watch_stream import handler  # noqa: PLC0415 - only with nodes
 
-        return handler.WatchStreamHandler(self.watch_caches, self._reads, self.access)
+        return handler.WatchStreamHandler(self.watch_caches, self._reads, self.access, self._drain)
 
     @cached_property
     def _monitoring(self) -> MonitoringHandler:

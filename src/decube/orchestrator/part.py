@@ -210,6 +210,7 @@ class KubernetesControlPlanePart(Part):
             links=links,
             readiness=self._readiness,
             aggregator=self._aggregator,
+            drain=self._drain,
             registrar=registrar,
             is_store_remote=self._is_store_remote,
         )

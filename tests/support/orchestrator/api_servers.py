@@ -264,6 +264,7 @@ class OwnApi:
             leases, clock, SequentialIds(), leases, listers=admission_listers, guard=self.guard
         )
         self.aggregator = new_aggregator(self.watch_caches, tunnels)
+        self.drain = Drain()
         router = Router(
             leases,
             self.registry,
@@ -280,11 +281,12 @@ class OwnApi:
                 self.watch_caches, self.guard.wait_until_ready, clock
             ),
             aggregator=self.aggregator,
+            drain=self.drain,
             limits=limits,
             is_store_remote=lambda: is_store_remote,
         )
         self._router = router
-        api = KubernetesApi(router, Auditor(self.guard), Drain())
+        api = KubernetesApi(router, Auditor(self.guard), self.drain)
         self._client = httpx2.AsyncClient(
             transport=httpx2.ASGITransport(api), base_url="http://api"
         )

@@ -23,11 +23,11 @@ from decube.kube.kinds import NODES
 from decube.kube.watch_stream.messages import KEEPALIVE_S, StreamEvent, StreamRequest
 from decube.kube.watch_stream.views import VERSION_VIEW
 from decube.registry.cache.notifier import WatcherNotifier, WatcherWakeupQueue
-from decube.serving.rest.streams import keepalive_delay_s
+from decube.serving.rest.streams import interruptible, keepalive_delay_s
 from decube.serving.rest.transport.connection import is_disconnected
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Iterable
+    from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 
     from decube.access.users import User
     from decube.apiserver.auth.access_control import ApiServerAccessControl
@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from decube.kube.kinds import ResourceKind
     from decube.kube.watch_stream.messages import WatchRequest, WatchSpec
     from decube.registry.cache.watch_caches import WatchCacheManager
+    from decube.serving.rest.streams import Drain
 
 _SPREAD_S_PER_NODE: Final = 0.004
 _SPREAD_S_MAX: Final = 30.0
@@ -58,11 +59,16 @@ class WatchStreamHandler:
     """Serves the watch streams of all agents."""
 
     def __init__(
-        self, watch_caches: WatchCacheManager, reads: ReadHandler, access: ApiServerAccessControl
+        self,
+        watch_caches: WatchCacheManager,
+        reads: ReadHandler,
+        access: ApiServerAccessControl,
+        drain: Drain,
     ) -> None:
         self._watch_caches = watch_caches
         self._reads = reads
         self._access = access
+        self._drain = drain
         self._views = SharedViews(watch_caches)
         self._wakeups = WatcherWakeupQueue()
         self._admission = asyncio.Lock()
@@ -82,6 +88,14 @@ class WatchStreamHandler:
         stream = _Stream(self._views, self._wakeups, is_allowed)
         self._register(node, stream, request)
         request.reauthorize_parts = stream.end_denied_watches
+        with interruptible() as end, self._drain.calls(end):
+            await self._start_in_turn(stream, watches, request)
+            return ChunkedResponse(stream.chunks(), is_endless=True)
+        raise StatusError("ServiceUnavailable", "the server stops")
+
+    async def _start_in_turn(
+        self, stream: _Stream, watches: Sequence[WatchRequest], request: ApiRequest
+    ) -> None:
         kinds: set[ResourceKind] = set()
         for watch in watches:
             with suppress(StatusError):
@@ -97,7 +111,6 @@ class WatchStreamHandler:
                 if stream.is_interrupted or is_disconnected(request.scope):
                     break
                 stream.start_watch(index, watch, fresh)
-        return ChunkedResponse(stream.chunks(), is_endless=True)
 
     def _register(self, node: str, stream: _Stream, request: ApiRequest) -> None:
         streams = self._streams.setdefault(node, [])
