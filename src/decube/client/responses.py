@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import zlib
 from contextlib import suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
@@ -21,7 +20,7 @@ from decube.kit.errors import (
     Unavailable,
     Unimplemented,
 )
-from decube.kit.http.negotiation import GZIP_WINDOW_BITS
+from decube.kit.http.decompression import decompress
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -132,9 +131,6 @@ def decompress_body(body: bytes, content_encoding: str) -> bytes:
     """Decompress the response to a request that accepted gzip. Raises `Unavailable`."""
     if content_encoding.lower() != "gzip" or not body:
         return body
-    decompressor = zlib.decompressobj(GZIP_WINDOW_BITS)
-    with suppress(zlib.error):
-        content = decompressor.decompress(body, _DECOMPRESSED_BYTES_MAX)
-        if decompressor.eof:
-            return content
+    with suppress(ValueError):
+        return decompress(body, _DECOMPRESSED_BYTES_MAX)
     raise unexpected_response("gzip data that is damaged, or expands to more than 1 GiB")

@@ -116,6 +116,7 @@ async def test_reports_of_a_large_cluster_give_way_to_the_stream(api: RecordingC
     [
         pytest.param(b"{}", 400, id="not compressed"),
         pytest.param(gzip.compress(b'{"samples": []}', mtime=0)[:-4], 400, id="cut off"),
+        pytest.param(gzip.compress(b'{"samples": []}', mtime=0) * 2, 400, id="twice"),
         pytest.param(gzip.compress(b" " * (4 << 20), mtime=0), 413, id="too large"),
     ],
 )

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import zlib
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Final
 from urllib.parse import parse_qsl
 
 from decube.apiserver.http.content import prefers_protobuf_partial_object_metadata
 from decube.apiserver.http.request_info import ResourceRequest, parse_query
-from decube.kit.http.negotiation import GZIP_WINDOW_BITS
+from decube.kit.http.decompression import ExpandsTooMuchError, decompress
 from decube.kit.text import GO_TRUE_SPELLINGS
 from decube.kube.errors import StatusError, bad_request
 from decube.kube.schema.protobuf import MEDIA_TYPE
@@ -198,14 +197,9 @@ class ApiRequest:
         body = await self.read_body()
         if self.header(b"content-encoding").lower() != "gzip":
             return body
-        stream = zlib.decompressobj(GZIP_WINDOW_BITS)
         try:
-            content = stream.decompress(body, _BODY_BYTES_MAX + 1)
-        except zlib.error as error:
-            raise bad_request(f"the body is not gzip: {error}") from error
-        if len(content) > _BODY_BYTES_MAX:
-            detail = f"the body expands to more than {_BODY_BYTES_MAX} bytes"
-            raise StatusError("RequestEntityTooLarge", detail)
-        if not stream.eof:
-            raise bad_request("the body ends before its gzip data")
-        return content
+            return decompress(body, _BODY_BYTES_MAX)
+        except ExpandsTooMuchError as error:
+            raise StatusError("RequestEntityTooLarge", f"the body {error}") from error
+        except ValueError as error:
+            raise bad_request(f"the body {error}") from error

@@ -13,6 +13,7 @@ import re
 import zlib
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from decube.kit.http.decompression import decompress
 from decube.kit.http.negotiation import GZIP_WINDOW_BITS
 from decube.kit.offload import offload
 
@@ -160,9 +161,7 @@ def _decompress_response_body(body: bytes, encoding: bytes) -> bytes | None:
     """Decompress a body; None for an unknown encoding, corrupt data, or over `HTML_BYTES_MAX`."""
     if encoding not in _WINDOW_BITS:
         return None
-    stream = zlib.decompressobj(_WINDOW_BITS[encoding])
     try:
-        page = stream.decompress(body, HTML_BYTES_MAX)
-    except zlib.error:
+        return decompress(body, HTML_BYTES_MAX, _WINDOW_BITS[encoding])
+    except ValueError:
         return None
-    return page if stream.eof and not stream.unused_data else None
