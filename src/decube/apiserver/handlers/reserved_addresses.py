@@ -3,21 +3,19 @@
 from __future__ import annotations
 
 import zlib
-from functools import lru_cache
+from functools import cached_property
 from hashlib import sha256
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from decube.apiserver.http.request_info import ResourceRequest
-from decube.apiserver.http.responses import Response, json_response
+from decube.apiserver.http.responses import Response
 from decube.kit.http.negotiation import GZIP_WINDOW_BITS, accepts_gzip
 from decube.kube.kinds import NODES
 from decube.model.reserved_addresses import ReservedAddressSet
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from decube.apiserver.auth.access_control import ApiServerAccessControl
     from decube.apiserver.http.request import ApiRequest
     from decube.model.virtual_addresses import VirtualAddressConfig
@@ -25,6 +23,7 @@ if TYPE_CHECKING:
 
 _VERSION_LENGTH: Final = 16
 _UNCOMPRESSED_BYTES_MAX: Final = 2048
+_NOTHING_RESERVED: Final = ReservedAddressSet()
 
 
 class ReservedAddressHandler:
@@ -37,41 +36,42 @@ class ReservedAddressHandler:
         """Part of each response, so that agents need no further request to learn of them."""
         self._lister = lister
         self._access = access
-        self._reserved = ReservedAddressSet()
-        self._version = "empty"
-        self._encoded_fields = _split_fields(msgspec.json.encode(self._reserved.fields))
-        """After a change, every agent fetches them."""
+        self._bodies: _Bodies | None = None
 
     async def handle(self, request: ApiRequest) -> Response:
         """Serve a user who may list Nodes, whose addresses it has. Raises `StatusError`."""
         user = await self._access.authenticate_request(request)
         self._access.authorize(user, ResourceRequest(NODES, "list"))
+        bodies = await self._current_bodies()
+        if request.query.get("version") == bodies.version:
+            return Response(200, bodies.unchanged)
+        is_large = len(bodies.complete) >= _UNCOMPRESSED_BYTES_MAX
+        if is_large and accepts_gzip(request.header(b"accept-encoding")):
+            return Response(200, bodies.compressed, headers=[(b"content-encoding", b"gzip")])
+        return Response(200, bodies.complete)
+
+    async def _current_bodies(self) -> _Bodies:
+        reserved = _NOTHING_RESERVED
         if self._lister is not None:
             await self._lister.wait_until_synced()
-            if (reserved := self._lister.current()) is not self._reserved:
-                self._reserved, encoded = reserved, msgspec.json.encode(reserved.fields)
-                self._version = sha256(encoded).hexdigest()[:_VERSION_LENGTH]
-                self._encoded_fields = _split_fields(encoded)
-        if request.query.get("version") == self._version:
-            return json_response(self._body_with({}))
-        content = msgspec.json.encode(self._body_with(self._encoded_fields))
-        if len(content) < _UNCOMPRESSED_BYTES_MAX or not accepts_gzip(
-            request.header(b"accept-encoding")
-        ):
-            return Response(200, content)
-        return Response(200, _compress(content), headers=[(b"content-encoding", b"gzip")])
-
-    def _body_with(self, fields: Mapping[str, object]) -> dict[str, object]:
-        body = {"version": self._version, **fields}
-        if self.virtual_addresses:
-            body["virtualAddresses"] = msgspec.to_builtins(self.virtual_addresses)
-        return body
+            reserved = self._lister.current()
+        if self._bodies is None or self._bodies.reserved is not reserved:
+            self._bodies = _Bodies(reserved, self.virtual_addresses)
+        return self._bodies
 
 
-@lru_cache(1)
-def _compress(content: bytes) -> bytes:
-    return zlib.compress(content, wbits=GZIP_WINDOW_BITS)
+class _Bodies:
+    """The responses for one set, which are encoded once: after a change, every agent asks."""
 
+    def __init__(self, reserved: ReservedAddressSet, virtual: VirtualAddressConfig | None) -> None:
+        self.reserved = reserved
+        self.version = sha256(msgspec.json.encode(reserved.fields)).hexdigest()[:_VERSION_LENGTH]
+        always: dict[str, object] = {"version": self.version}
+        if virtual:
+            always["virtualAddresses"] = virtual
+        self.unchanged = msgspec.json.encode(always)
+        self.complete = msgspec.json.encode(always | msgspec.structs.asdict(reserved.fields))
 
-def _split_fields(encoded: bytes) -> dict[str, msgspec.Raw]:
-    return msgspec.json.decode(encoded, type=dict[str, msgspec.Raw])
+    @cached_property
+    def compressed(self) -> bytes:
+        return zlib.compress(self.complete, wbits=GZIP_WINDOW_BITS)
