@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import re
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.apiserver.monitoring.rings import add_up
 from decube.apiserver.monitoring.usage_history import Series, to_values
@@ -21,21 +22,31 @@ _JOB_OF_CRON_JOB: Final = re.compile(r"Job/(.+)-[0-9]{8}")
 """The suffix is the scheduled time in minutes."""
 
 
+class _Namespace(NamedTuple):
+    """A namespace, whose uid is "" if it is gone."""
+
+    uid: str = ""
+    created_s: float = 0
+
+    def uid_for_pod(self, pod_created_s: float) -> str:
+        """Return "" for a pod of an earlier namespace with the same name."""
+        return self.uid if pod_created_s >= self.created_s else ""
+
+
 class WorkloadResolver:
     """Looks up the objects that agents cannot read."""
 
     def __init__(self, listers: ObjectLister) -> None:
         self._listers = listers
 
-    async def find_namespace_uid(self, name: str, pod_created_s: float | None = None) -> str:
+    async def find_namespace_uid(self, name: str, pod_created_s: float = math.inf) -> str:
         """Return a namespace's uid; "" if it is gone, or the pod was in an earlier one."""
-        uid, created_s = await self._find_namespace(name)
-        return "" if pod_created_s is not None and pod_created_s < created_s else uid
+        return (await self._find_namespace(name)).uid_for_pod(pod_created_s)
 
-    async def _find_namespace(self, name: str) -> tuple[str, float]:
-        """Return a namespace's uid, "" if it is gone, and the time of its creation."""
-        namespace = await self._listers.get_from_cache_or_store(NAMESPACES, "", name)
-        return ("", 0) if namespace is None else (uid_of(namespace), creation_time_s(namespace, 0))
+    async def _find_namespace(self, name: str) -> _Namespace:
+        if (found := await self._listers.get_from_cache_or_store(NAMESPACES, "", name)) is None:
+            return _Namespace()
+        return _Namespace(uid_of(found), creation_time_s(found, 0))
 
     async def resolve_cron_job(self, namespace: str, workload: str) -> str:
         """Return the CronJob of a Job, by its name if the Job is gone; any other workload as is."""
@@ -55,8 +66,7 @@ class WorkloadResolver:
         names = {pod.namespace for pod in sample.pods}
         namespaces = {name: await self._find_namespace(name) for name in names}
         for pod in sample.pods:
-            scope, created_s = namespaces[pod.namespace]
-            if not scope or pod.created_s < created_s:
+            if not (scope := namespaces[pod.namespace].uid_for_pod(pod.created_s)):
                 continue
             series = Series(scope, await self.resolve_cron_job(pod.namespace, pod.workload))
             used = size = 0.0
