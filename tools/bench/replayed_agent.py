@@ -49,6 +49,7 @@ from decube.kube.watch_stream.messages import (
     StreamRequest,
     WatchRequest,
     WatchSpec,
+    is_cluster_large,
     stretch_interval_s,
     watch_stream_path,
 )
@@ -158,6 +159,11 @@ class ReplayedAgent:
     def poll_interval_s(self, usual_s: float) -> float:
         """Return the interval of a periodic request, as the agent's `WatchStream` does."""
         return stretch_interval_s(usual_s, self._spread_s)
+
+    @property
+    def is_cluster_large(self) -> bool:
+        """Whether the server asks for longer intervals."""
+        return is_cluster_large(self._spread_s)
 
     @property
     def is_interrupted(self) -> bool:

@@ -30,6 +30,7 @@ from decube.kube.watch_stream.messages import (
     StreamRequest,
     WatchRequest,
     WatchSpec,
+    is_cluster_large,
     stretch_interval_s,
     watch_stream_path,
 )
@@ -72,6 +73,11 @@ class WatchStream:
         self._deadline: asyncio.Timeout | None = None
         """Ends the current stream. Set once all its watches are synced."""
         self._spread_s = 0.0
+
+    @property
+    def is_cluster_large(self) -> bool:
+        """Whether the server asks for longer intervals."""
+        return is_cluster_large(self._spread_s)
 
     def reconnection_jitter_s(self) -> float:
         """Return a random delay, so that the agents of a large cluster do not return at once."""

@@ -212,8 +212,7 @@ class KubernetesClient:
         In a large cluster it is compressed, and gives way to the streams after a restart.
         """
         request = Request("POST", path, content)
-        # Only a server that reads gzip asks for longer intervals.
-        if self.multiplexer is not None and self.poll_interval_s(1) > 1:
+        if self.multiplexer is not None and self.multiplexer.is_cluster_large:
             if self.multiplexer.is_interrupted:
                 raise Unavailable("the stream of watches is interrupted")
             compressed = zlib.compress(content, wbits=GZIP_WINDOW_BITS)

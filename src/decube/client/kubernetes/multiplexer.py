@@ -28,6 +28,11 @@ class WatchMultiplexer(Protocol):
         """Whether the stream has broken, and has not caught up again."""
         ...
 
+    @property
+    def is_cluster_large(self) -> bool:
+        """Whether the server asks for longer intervals. Such a server also reads gzip."""
+        ...
+
     def follow(
         self,
         selection: WatchSelection,

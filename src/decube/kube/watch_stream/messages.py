@@ -120,6 +120,11 @@ def hash_object(key: ObjectKey, content: bytes) -> int:
     return int.from_bytes(blake2b(content, digest_size=7).digest()) << 8 | bucket
 
 
+def is_cluster_large(spread_s: float) -> bool:
+    """Return whether a cluster has 2,000 nodes or more, by the spread that its server asks for."""
+    return spread_s >= _SPREAD_S_PER_STRETCH
+
+
 def stretch_interval_s(usual_s: float, spread_s: float) -> float:
     """Return a periodic request's interval: twice the usual from 2,000 nodes, thrice from 4,000."""
     return usual_s * min(1 + spread_s // _SPREAD_S_PER_STRETCH, _STRETCH_MAX)
