@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 
 from tools.bench import (
     access,
+    agent_failover,
     agents,
     aging,
     api,
@@ -105,6 +106,7 @@ SECTIONS: dict[str, Callable[[Bench], Section]] = {
     "crds": crds.measure,
     "sizes": sizes.measure,
     "agents": agents.measure,
+    "agent_failover": agent_failover.measure,
     "aging": aging.measure,
 }
 
@@ -129,7 +131,7 @@ def options() -> argparse.Namespace:
     for option, default, what in (
         ("--aging-pods", Sizes.aging_pods, "aging: pods that come and go"),
         ("--crds", Sizes.crds, "crds: their largest number"),
-        ("--nodes", Sizes.nodes, "sizes, agents: nodes of the large cluster"),
+        ("--nodes", Sizes.nodes, "sizes, agents, agent_failover: nodes of the large cluster"),
         ("--pods", Sizes.pods, "sizes, agents: pods of its last step"),
     ):
         parser.add_argument(option, type=int, default=default, help=f"{what} ({default:,})")

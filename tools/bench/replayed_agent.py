@@ -137,8 +137,9 @@ class ReplayedAgent:
 
     def __init__(self, config: ClientConfig, node: Node, number: int, totals: Totals) -> None:
         name = name_of(node)
-        self._server = ServerAddress(config.destination.host, config.destination.port or 0)
-        destination = config.destination._replace(failover=FailoverList([self._server]))
+        only = ServerAddress(config.destination.host, config.destination.port or 0)
+        self._servers = (config.destination.failover or FailoverList([only])).all()
+        destination = config.destination._replace(failover=FailoverList(self._servers))
         self.api = KubernetesClient(config._replace(destination=destination))
         self.api.multiplexer = self  # type: ignore[assignment] - as far as reports need one
         self.name = name
@@ -197,7 +198,7 @@ class ReplayedAgent:
     async def run_streams(self) -> None:
         """Keep the streams open and start new pods, until cancelled."""
         try:
-            await run_all(self._watch(), self._await_tasks(), self._start_pods())
+            await run_all(self._watch(), self._start_pods(), *map(self._await_tasks, self._servers))
         finally:
             self.is_synced = False
 
@@ -249,7 +250,7 @@ class ReplayedAgent:
         )
         sample = NodeSample(self.name, int(now_s // 60), _random_minute(), pods)
         content = msgspec.json.encode(SampleList((sample,)))
-        await self.api.post_report(USAGE_PATH, content, self._server)
+        await run_all(*(self.api.post_report(USAGE_PATH, content, to) for to in self._servers))
 
     async def _report_status(self) -> None:
         status: dict[str, Any] = {**node_object(self.name, self._number)["status"]}
@@ -267,11 +268,10 @@ class ReplayedAgent:
     def _jitter_s(self) -> float:
         return random.uniform(0, self._spread_s)  # noqa: S311 - no secret
 
-    async def _await_tasks(self) -> None:
-        request, api = (
-            Request("GET", f"/decube/v1/agents/{self.name}/tasks"),
-            KubernetesClient(self._config),
-        )
+    async def _await_tasks(self, server: ServerAddress) -> None:
+        only = self._config.destination._replace(host=server.host, port=server.port, failover=None)
+        api = KubernetesClient(self._config._replace(destination=only))
+        request = Request("GET", f"/decube/v1/agents/{self.name}/tasks")
         while True:
             with suppress(DecubeError):
                 async with api.stream(request, _IDLE_TIMEOUT_S) as (_, chunks):
