@@ -14,7 +14,7 @@ from tests.support.orchestrator.server import Orchestrator
 from decube.client.destination import FailoverList, ServerAddress
 from tools.bench.agent_fleet import SETTINGS, WARM_UP_S, Fleet, network_of_agents, widen_port_range
 from tools.bench.agents import table_of
-from tools.bench.figures import Bench, Section, Sizes
+from tools.bench.figures import Bench, Section
 from tools.bench.planes import Plane
 from tools.servers import EtcdProcess
 
@@ -25,7 +25,9 @@ ABOUT: Final = """\
 Two servers on one etcd, with the default settings, and the agents of the previous section, without
 pods. All agents use the leader, which gets a `kill -9` and stays down. The servers, etcd and the
 agents share the machine. Lost nodes are counted a minute after the last agent is back. Single runs.
-Targets are for 5,000 agents."""
+The targets are those of a restart with 5,000 agents, but there are at most 3,500: one process has
+up to five connections for each, and needs no more than 20,000 open files that way."""
+AGENTS_MAX: Final = 3500
 TARGETS: Final = {"s until all agents are back": 60, "nodes that were marked as lost": 0}
 WATCHED_S: Final = 50
 """Longer than a node's grace period, which begins again with the new leader."""
@@ -33,9 +35,9 @@ WATCHED_S: Final = 50
 
 def measure(bench: Bench) -> Section:
     """Measure a tenth and all of the nodes, each with new servers."""
-    nodes = bench.sized(bench.sizes.nodes)
+    nodes = min(bench.sized(bench.sizes.nodes), AGENTS_MAX)
     columns = {n: measure_size(bench.directory / f"failover-{n}", n) for n in (nodes // 10, nodes)}
-    lines = table_of(columns, TARGETS if nodes >= Sizes.nodes else {})
+    lines = table_of(columns, TARGETS if nodes == AGENTS_MAX else {})
     return Section("A failover with many agents", ABOUT, lines=lines)
 
 
