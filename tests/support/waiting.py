@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import ManualClock
     from decube.kit.errors import DecubeError
 
-# Long enough for a busy machine, and half of a test's time limit, so that this error comes first.
+# Long enough for a busy machine, and below a test's time limit, so that this error comes first.
 WAIT_S_MAX: Final = 60.0
 _POLL_INTERVAL_S: Final = 0.02
 _PAUSE_S_MAX: Final = 0.5

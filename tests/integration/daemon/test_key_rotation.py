@@ -185,8 +185,9 @@ def test_a_node_its_pod_and_an_executor_follow_the_replacement_of_all_keys(tmp_p
                 pods = "/api/v1/namespaces/default/pods"
                 server.call("POST", pods, {"metadata": {"name": "web"}, "spec": pod})
                 volumes = agent.directory / "data" / "pods"
-                wait_until(lambda: any(volumes.glob("**/..data/token")), "the pod has a token")
-                mounted = next(volumes.glob("**/..data")).parent
+                link = "*/volumes/kube-api-access-*/token"
+                wait_until(lambda: any(volumes.glob(link)), "the pod has a token")
+                mounted = next(volumes.glob(link)).parent
                 old_token, old_ca = (mounted / "token").read_text(), server.key("ca")["id"]
 
                 server.decube(

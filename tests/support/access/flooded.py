@@ -19,6 +19,8 @@ from decube.pb.decube import decube_pb2
 if TYPE_CHECKING:
     from tools.servers import NodeProcess
 
+_REJECTED_S_MAX: Final = 10.0
+"""Less than a server waits for a stalled request, which would end the flood."""
 _ANY_PORT: Final = {"silence": floods.SILENCE, "handshake": floods.HANDSHAKE}
 _HTTP2: Final = {"continuations": floods.CONTINUATIONS, "references": floods.REFERENCES}
 FLOODS: Final = {
@@ -64,12 +66,26 @@ class SignedInUser:
             timeout=WAIT_S_MAX,
         )
 
+    def _succeed(self, port: str, method: str, path: str, body: object = None) -> httpx2.Response:
+        """Repeat a request after a 429, as clients do.
+
+        At the start of a flood, evicted requests can fill the share of new connections.
+        """
+        responses: list[httpx2.Response] = []
+
+        def is_admitted() -> bool:
+            responses.append(self.request(port, method, path, body))
+            return responses[-1].status_code != 429
+
+        wait_until(is_admitted, f"{method} {path} is admitted", _REJECTED_S_MAX)
+        return responses[-1].raise_for_status()
+
     def check_is_served(self) -> None:
         """Use each of the three APIs, one of them with a large request."""
-        self.request("rest", "GET", "/api/v1/pods").raise_for_status()
+        self._succeed("rest", "GET", "/api/v1/pods")
         large = {"metadata": {"generateName": "large-"}, "data": {"text": "x" * 900_000}}
         path = "/api/v1/namespaces/default/configmaps?dryRun=All"
-        self.request("kubernetes", "POST", path, large).raise_for_status()
+        self._succeed("kubernetes", "POST", path, large)
         credentials = grpc.ssl_channel_credentials(self._ca.encode())
         with grpc.secure_channel(f"127.0.0.1:{self._ports['grpc']}", credentials) as channel:
             decube_pb2_grpc.DeCubeServiceStub(channel).GetPod(
@@ -80,15 +96,7 @@ class SignedInUser:
 
     def port_metric(self, name: str) -> Counter[tuple[str, str]]:
         """Return `decube_port_NAME` by port and share."""
-        responses: list[httpx2.Response] = []
-
-        def is_admitted() -> bool:
-            # At the start of a flood, evicted requests can fill the share of new connections.
-            responses.append(self.request("rest", "GET", "/metrics"))
-            return responses[-1].status_code != 429
-
-        wait_until(is_admitted, "the metrics can be read")
-        page = responses[-1].raise_for_status().text
+        page = self._succeed("rest", "GET", "/metrics").text
         lines = "\n".join(line for line in page.splitlines() if f"decube_port_{name}{{" in line)
         return Counter(
             {
