@@ -22,11 +22,11 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 ABOUT: Final = """\
-Two servers on one etcd, with the default settings, and the agents of the previous section, without
-pods. All agents use the leader, which gets a `kill -9` and stays down. The servers, etcd and the
-agents share the machine. Lost nodes are counted a minute after the last agent is back. Single runs.
-The targets are those of a restart with 5,000 agents, but there are at most 3,500: one process has
-up to five connections for each, and needs no more than 20,000 open files that way."""
+Two servers on one etcd, with the default settings, and [replayed agents](#many-agents) without pods.
+All agents use the leader, which gets a `kill -9` and stays down. The servers, etcd and the agents
+share the machine. Lost nodes are counted a minute after the last agent is back. Single runs. The
+targets are those of a restart with 5,000 agents. There are only 3,500, because each has up to five
+connections, and the replaying process must keep within 20,000 open files."""
 AGENTS_MAX: Final = 3500
 TARGETS: Final = {"s until all agents are back": 60, "nodes that were marked as lost": 0}
 WATCHED_S: Final = 50
