@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 ABOUT: Final = """\
-Two servers on one etcd, with the default settings, and [replayed agents](#many-agents) without pods.
+Two servers on one etcd, with default settings, and [replayed agents](#many-agents) without pods.
 All agents use the leader, which gets a `kill -9` and stays down. The servers, etcd and the agents
 share the machine. Lost nodes are counted a minute after the last agent is back. Single runs. The
 targets are those of a restart with 5,000 agents. There are only 3,500, because each has up to five
