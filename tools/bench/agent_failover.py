@@ -68,27 +68,35 @@ class FailoverFleet(Fleet):
 
     def __init__(self, leader: Orchestrator, successor: Orchestrator) -> None:
         super().__init__(leader, FailoverList(map(_address_of, (leader, successor))))
-        self._successor = Plane(successor.kubeconfig, [successor.pid])
+        self._successor = successor
 
     async def measure_failover(self, nodes: int) -> dict[str, float]:
         """Kill the leader of connected agents, and return the figures."""
         counts = self._totals.counts
+        successor = Plane(self._successor.kubeconfig, [self._successor.pid])
         async with self._connected(nodes):
             self._start_reports()
             await asyncio.sleep(WARM_UP_S)
+            _require_leader(self._server)
             gc.disable()
-            cpu_s, event_bytes = self._successor.cpu_s(), counts["event bytes"]
+            cpu_s, event_bytes = successor.cpu_s(), counts["event bytes"]
             begun_s = time.monotonic()
             self._server.kill()
             await self._until_back_since(time.monotonic())
             self._record("s until all agents are back", time.monotonic() - begun_s)
-            self._record("CPU s of the successor until then", self._successor.cpu_s() - cpu_s)
+            self._record("CPU s of the successor until then", successor.cpu_s() - cpu_s)
             self._record("MB of events", (counts["event bytes"] - event_bytes) / 1e6)
             gc.enable()
             await asyncio.sleep(WATCHED_S)
+            _require_leader(self._successor)  # Without one, no node could be marked as lost.
             await self._count_lost_nodes()
             self._record("watches that the stream did not carry", counts["rejected watches"])
         return self._figures
+
+
+def _require_leader(server: Orchestrator) -> None:
+    if "\ndecube_is_leader 1" not in server.get_from_rest_port("/metrics").text:
+        raise RuntimeError(f"the server in {server.directory} is not the leader")
 
 
 def _address_of(server: Orchestrator) -> ServerAddress:

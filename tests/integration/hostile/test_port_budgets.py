@@ -74,7 +74,7 @@ def test_unknown_clients_keep_to_their_share_while_a_user_is_served(
     with closing(Flooder(has_tls=True, source="127.0.0.2")) as flooder:
         flooder.send(server.ports[port], FLOODS[port][what], CONNECTIONS.get(what, 12))
         wait_until(lambda: ada.port_metric("evictions_total")[share] > evicted, "some are evicted")
-        ada.check_is_served()
+        ada.check_is_served(may_repeat=True)
         wait_until(lambda: ada.port_metric("memory_bytes")[share] <= 4 * MIB, "they fit")
     wait_until(lambda: ada.port_metric("memory_bytes")[share] == 0, "all is released")
     assert ada.port_metric("evictions_total")[port, "users"] == 0

@@ -19,8 +19,6 @@ from decube.pb.decube import decube_pb2
 if TYPE_CHECKING:
     from tools.servers import NodeProcess
 
-_REJECTED_S_MAX: Final = 10.0
-"""Less than a server waits for a stalled request, which would end the flood."""
 _ANY_PORT: Final = {"silence": floods.SILENCE, "handshake": floods.HANDSHAKE}
 _HTTP2: Final = {"continuations": floods.CONTINUATIONS, "references": floods.REFERENCES}
 FLOODS: Final = {
@@ -66,26 +64,29 @@ class SignedInUser:
             timeout=WAIT_S_MAX,
         )
 
-    def _succeed(self, port: str, method: str, path: str, body: object = None) -> httpx2.Response:
-        """Repeat a request after a 429, as clients do.
-
-        At the start of a flood, evicted requests can fill the share of new connections.
-        """
+    def _request_until_admitted(
+        self, port: str, method: str, path: str, body: object = None
+    ) -> httpx2.Response:
+        """Repeat after a 429: evicted requests of a flood can fill the share of new connections."""
         responses: list[httpx2.Response] = []
 
         def is_admitted() -> bool:
             responses.append(self.request(port, method, path, body))
             return responses[-1].status_code != 429
 
-        wait_until(is_admitted, f"{method} {path} is admitted", _REJECTED_S_MAX)
-        return responses[-1].raise_for_status()
+        wait_until(is_admitted, f"{method} {path} is admitted")
+        return responses[-1]
 
-    def check_is_served(self) -> None:
-        """Use each of the three APIs, one of them with a large request."""
-        self._succeed("rest", "GET", "/api/v1/pods")
+    def check_is_served(self, *, may_repeat: bool = False) -> None:
+        """Use each of the three APIs, one of them with a large request.
+
+        `may_repeat` is only for a flood of unknown clients that has just begun.
+        """
+        request = self._request_until_admitted if may_repeat else self.request
+        request("rest", "GET", "/api/v1/pods").raise_for_status()
         large = {"metadata": {"generateName": "large-"}, "data": {"text": "x" * 900_000}}
         path = "/api/v1/namespaces/default/configmaps?dryRun=All"
-        self._succeed("kubernetes", "POST", path, large)
+        request("kubernetes", "POST", path, large).raise_for_status()
         credentials = grpc.ssl_channel_credentials(self._ca.encode())
         with grpc.secure_channel(f"127.0.0.1:{self._ports['grpc']}", credentials) as channel:
             decube_pb2_grpc.DeCubeServiceStub(channel).GetPod(
@@ -96,7 +97,7 @@ class SignedInUser:
 
     def port_metric(self, name: str) -> Counter[tuple[str, str]]:
         """Return `decube_port_NAME` by port and share."""
-        page = self._succeed("rest", "GET", "/metrics").text
+        page = self._request_until_admitted("rest", "GET", "/metrics").raise_for_status().text
         lines = "\n".join(line for line in page.splitlines() if f"decube_port_{name}{{" in line)
         return Counter(
             {

@@ -33,7 +33,7 @@ class ReservedAddressHandler:
         self, lister: ReservedAddressLister | None, access: ApiServerAccessControl
     ) -> None:
         self.virtual_addresses: VirtualAddressConfig | None = None
-        """Part of each response, so that agents need no further request to learn of them."""
+        """Part of each response, which saves agents a request. Set it before the first one."""
         self._lister = lister
         self._access = access
         self._bodies: _Bodies | None = None
