@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from tests.support.store.backends import Scene
 
     from decube.store.protocol import Store
-    from decube.store.types import Revision
+    from decube.store.types import LeaseStatus, Revision
 
 LONG_TTL_S = 600
 TIME_ERROR = timedelta(seconds=1)
@@ -301,6 +301,30 @@ async def test_deleting_a_lease_during_a_ttl_change_deletes_all_its_keys(
     assert await Leases(MovingStore(scene.store, lease.id)).delete(lease.id)
     for gone in (key(lease), name_key(name)):
         assert not (await scene.store.range(RangeRequest(range=KeyRange(gone)))).kvs
+
+
+class OvertakenStore(DelegatingStore):
+    """A store in which another renewal changes a lease's TTL right after the first keepalive."""
+
+    def __init__(self, store: Store, lease_id: str) -> None:
+        super().__init__(store)
+        self._lease_id = lease_id
+        self._moved = False
+
+    async def lease_status(self, lease_id: LeaseId, *, with_keys: bool = False) -> LeaseStatus:
+        if not self._moved:
+            self._moved = True
+            await Leases(self._store).renew(self._lease_id, 900)
+        return await super().lease_status(lease_id, with_keys=with_keys)
+
+
+async def test_a_ttl_change_that_another_one_overtakes_succeeds(
+    leases: Leases, scene: Scene, name: str
+) -> None:
+    """The holder was told that its lease had expired."""
+    lease, _ = await leases.create(draft(name=name))
+    renewed = await Leases(OvertakenStore(scene.store, lease.id)).renew(lease.id, 300)
+    assert (renewed.ttl_seconds, renewed.fencing_token) == (300, lease.fencing_token)
 
 
 async def test_lists_have_pages_and_filters(leases: Leases, name: str) -> None:

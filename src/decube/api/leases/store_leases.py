@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.objects.objects import Companions, Objects
     from decube.store.protocol import Store
+    from decube.store.types import LeaseStatus
 
 NAMESPACE = NAMESPACE_DEFAULT
 """The namespace of all leases, because the flat API has no namespaces for them."""
@@ -56,10 +57,7 @@ class StoreLeases:
     async def view(self, lease: NamedLease) -> LeaseView:
         """Return a lease with its expiry time. Raises `NotFound` and `LeaseMoved`."""
         now = self._clock.now()
-        try:
-            status = await self._store.lease_status(_store_lease_id(lease))
-        except NotFound as error:
-            raise await self._missing_lease_error(lease) from error
+        status = await self._read_status(lease)
         # The store rounds down to seconds.
         remaining_s = min(status.remaining_ttl_s + 1, status.granted_ttl_s)
         return _view_with_expiry(lease, now + timedelta(seconds=remaining_s))
@@ -130,7 +128,7 @@ class StoreLeases:
 
     async def _reject_if_keys_attached(self, lease: NamedLease) -> None:
         """Raise `Conflict` if other keys are attached to the etcd lease, as they cannot move."""
-        status = await self._store.lease_status(_store_lease_id(lease), with_keys=True)
+        status = await self._read_status(lease, with_keys=True)
         own = {self._objects.key(NAMESPACE, lease.metadata.name), name_key(lease.spec.name)}
         if others := len(set(status.keys) - own):
             raise Conflict(
@@ -163,6 +161,13 @@ class StoreLeases:
             status = await self._store.lease_status(store_lease, with_keys=True)
             if not status.keys:
                 await self._store.lease_revoke(store_lease)
+
+    async def _read_status(self, lease: NamedLease, *, with_keys: bool = False) -> LeaseStatus:
+        """Read the state of the store lease. Raises `NotFound` and `LeaseMoved`."""
+        try:
+            return await self._store.lease_status(_store_lease_id(lease), with_keys=with_keys)
+        except NotFound as error:
+            raise await self._missing_lease_error(lease) from error
 
     async def _missing_lease_error(self, lease: NamedLease) -> Exception:
         """Return the error for a missing store lease: `NotFound`, or `LeaseMoved`."""
