@@ -280,7 +280,7 @@ async def test_a_lease_whose_key_was_detached_has_ended_and_can_be_deleted(
 
 
 class MovingStore(DelegatingStore):
-    """A store that changes a lease's TTL right before it is revoked."""
+    """A store that changes a lease's TTL once, right before it is revoked or its state is read."""
 
     def __init__(self, store: Store, lease_id: str) -> None:
         super().__init__(store)
@@ -288,10 +288,17 @@ class MovingStore(DelegatingStore):
         self._moved = False
 
     async def lease_revoke(self, lease_id: LeaseId) -> Revision:
+        await self._move_once()
+        return await super().lease_revoke(lease_id)
+
+    async def lease_status(self, lease_id: LeaseId, *, with_keys: bool = False) -> LeaseStatus:
+        await self._move_once()
+        return await super().lease_status(lease_id, with_keys=with_keys)
+
+    async def _move_once(self) -> None:
         if not self._moved:
             self._moved = True
             await Leases(self._store).renew(self._lease_id, 900)
-        return await super().lease_revoke(lease_id)
 
 
 async def test_deleting_a_lease_during_a_ttl_change_deletes_all_its_keys(
@@ -303,27 +310,12 @@ async def test_deleting_a_lease_during_a_ttl_change_deletes_all_its_keys(
         assert not (await scene.store.range(RangeRequest(range=KeyRange(gone)))).kvs
 
 
-class OvertakenStore(DelegatingStore):
-    """A store in which another renewal changes a lease's TTL right after the first keepalive."""
-
-    def __init__(self, store: Store, lease_id: str) -> None:
-        super().__init__(store)
-        self._lease_id = lease_id
-        self._moved = False
-
-    async def lease_status(self, lease_id: LeaseId, *, with_keys: bool = False) -> LeaseStatus:
-        if not self._moved:
-            self._moved = True
-            await Leases(self._store).renew(self._lease_id, 900)
-        return await super().lease_status(lease_id, with_keys=with_keys)
-
-
 async def test_a_ttl_change_that_another_one_overtakes_succeeds(
     leases: Leases, scene: Scene, name: str
 ) -> None:
     """The holder was told that its lease had expired."""
     lease, _ = await leases.create(draft(name=name))
-    renewed = await Leases(OvertakenStore(scene.store, lease.id)).renew(lease.id, 300)
+    renewed = await Leases(MovingStore(scene.store, lease.id)).renew(lease.id, 300)
     assert (renewed.ttl_seconds, renewed.fencing_token) == (300, lease.fencing_token)
 
 
