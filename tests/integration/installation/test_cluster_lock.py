@@ -32,7 +32,7 @@ class LateServer(LocalServer):
 
 
 def test_the_end_of_a_turn_is_repeated_and_its_failure_reported(tmp_path: Path) -> None:
-    """One failed request left the lease behind, and the next server was refused."""
+    """Otherwise one failed request would keep the next server waiting until the lease expires."""
     with NodeProcess(tmp_path) as node:
         node.ensure_started()
         server = LocalServer(tmp_path / "data", WAIT_S_MAX)
