@@ -4,9 +4,9 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 
 # conda-forge's Python is built with PGO, unlike pyenv's, and needs a quarter less CPU time.
-PYTHON     ?= $(if $(shell command -v micromamba),.tools/python/bin/python,python3)
+PYTHON     ?= $(if $(shell command -v micromamba),.tools/python/bin/python3.15,python3)
 OWN_PYTHON := $(filter .tools/%,$(PYTHON))
-UV_VERSION := 0.13.9
+UV_VERSION := 0.14.1
 VENV       := .venv
 BIN        := $(VENV)/bin
 # An installed uv, otherwise a pinned one from PyPI in its own venv.
@@ -22,8 +22,8 @@ GO_FILES   := $(wildcard tools/peers/*/*.go tools/peers/operators/*/*.go)
 # Without separate modules, which tests build or a generator runs.
 PEER_FILES := $(filter-out tools/peers/kubestorage/% tools/peers/kubetypes/% tools/peers/copier/% \
   tools/peers/tikv/% tools/peers/controller_runtime/% tools/peers/metrics_server/% \
-  tools/peers/kubesim/% tools/peers/kubernetes_specs/% tools/peers/operators/%,$(GO_FILES))
-TEST_PROGRAMS := postgresql tools/peers/bin/pebble promtool sshd kubernetes newer-python peers store-under-test
+  tools/peers/kubesim/% tools/peers/probe/% tools/peers/kubernetes_specs/% tools/peers/operators/%,$(GO_FILES))
+TEST_PROGRAMS := docker-root postgresql tools/peers/bin/pebble promtool sshd kubernetes peers store-under-test
 QUICK_TESTS := tests/unit tests/property
 TOUR       := tests/integration/tour/test_readme.py::test_the_tour_prints_the_shown_output
 # All others but those of `make check`.
@@ -41,10 +41,10 @@ UNLESS_GATE := test "$${TEST_REQUIRE_TOOLS:-}" != 1
 export UV_PYTHON_DOWNLOADS := never
 export UV_COMPILE_BYTECODE := 1
 
-.PHONY: help dev up build wheel dist release check test test-integration test-bare test-compat test-slow bench fmt proto \
+.PHONY: help dev up build wheel dist release check test test-integration test-bare test-slow bench fmt proto \
   peers venv clean web-tools runtime-validation store-under-test kine redis postgresql pgbouncer programs etcd-3.4 promtool \
   conformance conformance-programs test-programs client-wheel \
-  kubernetes newer-python debian-root debian-kernel firewalls containerd-versions nfs-tools sshd
+  kubernetes debian-root docker-root debian-kernel firewalls containerd-versions nfs-tools sshd nginx-and-redis
 
 help: ## list these commands
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-18s %s\n", $$1, $$2}'
@@ -131,9 +131,6 @@ test-integration: build venv web-tools $(TEST_PROGRAMS) $(VENV)/.collected-INTEG
 test-bare: ## run `make test` as an ordinary user in a root file system with only the README's prerequisites
 	tools/bare_machine.sh target/bare-machine
 
-test-compat: build venv peers kubernetes promtool $(if $(QUICK),,web-tools) ## run the released commits' tests against today's product: RELEASE=, TESTS=, QUICK=1
-	$(BIN)/python -m tools.compat $(if $(QUICK),--quick) $(if $(RESUME),--resume) $(RELEASE:%=--release %) $(TESTS)
-
 test-programs: $(TEST_PROGRAMS)
 	cargo test $(TESTED_CRATES) --no-run
 
@@ -142,11 +139,11 @@ $(VENV)/.collected-%: $(VENV)/.synced | build
 	PYTHONDONTWRITEBYTECODE= $(BIN)/pytest --collect-only -qq $($*) >$@.log || { cat $@.log; exit 1; }
 	@mv $@.log $@
 
-test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/metrics-server tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/h2spec tools/peers/bin/e2e.test tools/peers/bin/envtest-start tools/peers/bin/csi-provisioner tools/peers/bin/kubesim kubernetes kubernetes-clients postgresql pgbouncer programs store-under-test debian-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
+test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/metrics-server tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/h2spec tools/peers/bin/e2e.test tools/peers/bin/envtest-start tools/peers/bin/csi-provisioner tools/peers/bin/kubesim kubernetes kubernetes-clients postgresql pgbouncer programs store-under-test debian-root docker-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
 	TEST_EFFORT=20 cargo test --workspace --release --locked -- --include-ignored
 	TEST_EFFORT=20 TEST_COLD_START=1 $(BIN)/pytest -m "slow or effort" --timeout 7200
 
-test-slow: tools/peers/bin/operators tools/peers/bin/pebble
+test-slow: tools/peers/bin/operators tools/peers/bin/pebble nginx-and-redis
 
 # A store with faults on request, for the robustness tests.
 store-under-test:
@@ -170,7 +167,7 @@ venv: $(VENV)/.synced ## install the Python packages of tests and linters
 
 peers: etcd-3.4 ## build etcd, etcdctl and etcd's benchmark from their Go modules
 	@if command -v go >/dev/null; then \
-	  $(MAKE) --no-print-directory $(PEERS) tools/peers/bin/tikv tools/peers/bin/decube-compose; \
+	  $(MAKE) --no-print-directory $(PEERS) tools/peers/bin/{tikv,decube-compose,probe}; \
 	else echo "peers: go is not installed, so tests against a real etcd will be skipped"; fi
 
 # Takes the program $(2) out of the first of the Debian packages $(1) that has it, as $(3). Their
@@ -204,6 +201,10 @@ redis:
 
 pgbouncer:
 	$(call unpack_all,pgbouncer libc-ares2 libevent-2.1-7,tools/peers/bin/pgbouncer)
+
+# For images that stand in for the public ones.
+nginx-and-redis:
+	$(call unpack_all,nginx redis-server redis-tools liblzf1 libjemalloc2,tools/peers/bin/nginx-and-redis)
 
 # nss_wrapper supplies the user that the installation would create.
 sshd:
@@ -247,6 +248,19 @@ debian-root:
 	    >/dev/null 2>&1 && mv tools/peers/bin/debian-root{.new,}; } || \
 	  echo "debian-root: it needs debootstrap and root, so tests of installations will be skipped"
 
+# The disk of a machine with Docker Engine. Debian's Compose lacks newer keys of the specification.
+# The dot and `go.mod` keep `go vet`, which can run meanwhile, out of it.
+docker-root:
+	@test -d tools/peers/bin/docker-root || { new=$$PWD/tools/peers/bin/.docker-root; \
+	  rm -rf --one-file-system $$new; mkdir -p $$new/usr/local/lib/docker; touch $$new/go.mod; \
+	  (debootstrap --variant=minbase --include=systemd,dbus,docker.io,docker-cli,nftables,iproute2 \
+	      trixie $$new && \
+	    micromamba create --yes --quiet --prefix $$new/opt/compose --channel conda-forge \
+	      --no-deps docker-compose=5.5.1 && \
+	    ln -s /opt/compose/bin $$new/usr/local/lib/docker/cli-plugins) >$$new.log 2>&1 && \
+	  mv $$new tools/peers/bin/docker-root || { tail -n 5 $$new.log; false; }; } || \
+	  echo "docker-root: it needs debootstrap, micromamba and root, so the comparison with Docker will be skipped"
+
 # The kernel of the emulated machine, without the drivers of real hardware, and AppArmor's parser.
 debian-kernel:
 	@test -d tools/peers/bin/debian-kernel || { \
@@ -273,13 +287,6 @@ containerd-versions:
 	    dpkg-deb -x *.deb . && mv usr/bin $$target) >/dev/null 2>&1 || \
 	    echo "containerd-versions: apt cannot download that of $$suite, so its tests will be skipped"; \
 	  rm -rf $$apt; done
-
-# That of the container image, on which most tests do not run.
-newer-python:
-	@test -x tools/peers/newer-python/bin/python || \
-	  micromamba create --yes --quiet --prefix tools/peers/newer-python --channel conda-forge \
-	    python=3.13 >/dev/null 2>&1 || \
-	  echo "newer-python: micromamba cannot install it, so the server is not tested on it"
 
 # For the backend `postgres`. Debian's package would start a service.
 postgresql:
@@ -344,15 +351,16 @@ kine: ## build a peer of `make bench`, which takes minutes
 	  echo "kine: it could not be built, see above, so its rows are left out"; fi
 
 clean: ## remove all build results
-	rm -rf target dist build $(VENV) .tools tools/peers/bin tools/peers/python tools/peers/newer-python tools/peers/postgresql tools/peers/programs tools/peers/patroni tools/peers/jetcd/lib
+	rm -rf target dist build $(VENV) .tools tools/peers/bin tools/peers/python tools/peers/postgresql tools/peers/programs tools/peers/patroni tools/peers/jetcd/lib
 
-# The oldest supported version. Without a network, the machine's Python serves.
-.tools/python/bin/python:
-	micromamba create --yes --quiet --prefix "$(CURDIR)/.tools/python" --channel conda-forge python=3.11 >/dev/null || \
+# Without a network, the machine's Python serves.
+.tools/python/bin/python3.15:
+	@rm -rf .tools/python  # It may be an earlier version.
+	micromamba create --yes --quiet --prefix "$(CURDIR)/.tools/python" --channel conda-forge python=3.15 >/dev/null || \
 	  { rm -rf .tools/python; python3 -m venv --without-pip .tools/python; }
 
 .tools/uv/bin/uv: | $(OWN_PYTHON)
-	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "decube needs Python >= 3.11: set PYTHON=...")'
+	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 15) and "decube needs Python >= 3.15: set PYTHON=...")'
 	$(PYTHON) -m venv .tools/uv
 	.tools/uv/bin/python -m pip install --quiet --disable-pip-version-check uv==$(UV_VERSION)
 
@@ -417,6 +425,10 @@ tools/peers/bin/envtest-start: $(wildcard tools/peers/controller_runtime/*)
 # The loader of Compose files that a release ships.
 tools/peers/bin/decube-compose: $(wildcard tools/dist/go/compose/*)
 	cd tools/dist/go/compose && go build -ldflags="-s -w" -o $(CURDIR)/$@ . && touch $(CURDIR)/$@
+
+# It runs in containers, in the comparison with Docker.
+tools/peers/bin/probe: $(wildcard tools/peers/probe/*)
+	cd tools/peers && CGO_ENABLED=0 go build -ldflags="-s -w" -o bin/ ./probe && touch bin/probe
 
 # Nodes and clients on client-go, for `make bench` and `make test-slow` only.
 tools/peers/bin/kubesim: $(wildcard tools/peers/kubesim/*)

@@ -1,8 +1,13 @@
 # DeCube in a container: docker build -f deploy/Dockerfile -t decube .
 
-FROM rust:1.95-slim-trixie AS build
+FROM rust:1.100-slim-trixie AS rust
+
+FROM python:3.15-slim-trixie AS build
+COPY --from=rust /usr/local/cargo /usr/local/cargo
+COPY --from=rust /usr/local/rustup /usr/local/rustup
+ENV PATH=/usr/local/cargo/bin:$PATH RUSTUP_HOME=/usr/local/rustup
 RUN apt-get update \
- && apt-get install --yes --no-install-recommends gcc libc6-dev make python3 python3-venv \
+ && apt-get install --yes --no-install-recommends gcc libc6-dev make \
  && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY Cargo.toml Cargo.lock Makefile pyproject.toml uv.lock *.md LICENSE ./
@@ -20,7 +25,7 @@ RUN make wheel
 RUN .tools/uv/bin/uv export --frozen --no-dev --no-emit-project --extra s3 \
       --output-file dist/requirements.txt
 
-FROM python:3.13-slim-trixie AS install
+FROM python:3.15-slim-trixie AS install
 COPY --from=build /src/dist /dist
 RUN python -m venv /opt/decube \
  && /opt/decube/bin/pip install --no-cache-dir --no-deps --require-hashes -r /dist/requirements.txt \
@@ -29,7 +34,7 @@ RUN python -m venv /opt/decube \
 # For the backend `cluster`.
 FROM gcr.io/etcd-development/etcd:v3.7.1 AS etcd
 
-FROM python:3.13-slim-trixie
+FROM python:3.15-slim-trixie
 # For jobs from Git.
 RUN apt-get update \
  && apt-get install --yes --no-install-recommends git openssh-client \

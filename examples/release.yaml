@@ -6,6 +6,8 @@ env_vars:
   args:
     - {name: version, required: true, pattern: '[0-9]+(\.[0-9]+)*', description: 'Such as 1.2'}
     - {name: sites, required: true, pattern: '/.*', description: Has a directory for each machine}
+# A step starts again if its executor is lost, so each command below can be repeated.
+on_lost: retry
 steps:
   - name: build
     requires: {role: build}
@@ -24,7 +26,6 @@ steps:
     needs: [build]
     approval: {groups: [release-managers], timeout_seconds: 3600, message: 'Deploy ${version} to production?'}
 
-  # A step starts again if its executor is lost, so each command below can be repeated.
   - name: deploy
     needs: [approve]
     requires: {role: web}

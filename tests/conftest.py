@@ -47,7 +47,8 @@ if "PYTEST_XDIST_WORKER" in os.environ:
 # The default is for benchmarks of the start, and takes CPU time from a server that starts.
 ServerProcess.poll_interval_s = 0.04
 # Commands would change the cluster of the person who runs the tests.
-os.environ.pop("KUBECONFIG", None)
+for variable in ("KUBECONFIG", "DECUBE_ADDRESS", "DECUBE_TOKEN"):
+    os.environ.pop(variable, None)
 # Agents would delay the shutdown of that person's machine.
 os.environ["DBUS_SYSTEM_BUS_ADDRESS"] = "unix:path=/nonexistent"
 # Otherwise each `httpx2.get` and each client parses all CAs of the system, even for plain HTTP.
@@ -72,22 +73,6 @@ def pytest_collection() -> Generator[None, object, object]:
     finally:
         gc.freeze()
         gc.enable()
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Format a failure without garbage collections.
-
-    In Python 3.11.7, a finalizer that logs a traceback during `ast.parse` ends the whole run with a
-    `SystemError`.
-    """
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        return (yield)
-    finally:
-        if was_enabled:
-            gc.enable()
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

@@ -16,11 +16,13 @@ root=$(realpath -m "${1:?usage: $0 [--as-root] [--with-programs] DIRECTORY [COMM
 [ $# != 0 ] || set -- make test
 source=$(realpath "$(dirname "$0")/..")
 cargo=${CARGO_HOME:-$HOME/.cargo} rustup=${RUSTUP_HOME:-$HOME/.rustup}
+# Debian's is too old.
+python=$(python3 -c 'import sys; print(sys.base_prefix)')
 home=$root/home/developer
 clone=$home/decube
 
 if [ ! -d "$root" ]; then
-  debootstrap --variant=minbase --include=python3,python3-venv,gcc,libc6-dev,make \
+  debootstrap --variant=minbase --include=gcc,libc6-dev,make \
     bookworm "$root.new" >/dev/null
   chroot "$root.new" useradd --create-home developer
   mv "$root.new" "$root"
@@ -29,7 +31,7 @@ fi
 for file in /etc/{hosts,resolv.conf,pip.conf,ssl/certs/ca-certificates.crt}; do
   [ ! -e "$file" ] || cp --dereference --remove-destination "$file" "$root$file"
 done
-mkdir -p "$home/.cargo" "$root"/{old,opt/cargo,opt/rustup}
+mkdir -p "$home/.cargo" "$root"/{old,opt/cargo,opt/rustup,opt/python}
 [ ! -e "$cargo/config.toml" ] || cp "$cargo/config.toml" "$home/.cargo"
 
 rm -rf "$clone"/tools/peers/{bin,kubernetes}
@@ -46,10 +48,11 @@ fi
 
 # In a chroot, tests could not create user namespaces.
 exec unshare --mount --pid --fork --kill-child bash -ec '
-  root=$1 user=$2 cargo=$3 rustup=$4; shift 4
+  root=$1 user=$2 cargo=$3 rustup=$4 python=$5; shift 5
   mount --bind "$root" "$root"
   mount --bind --read-only "$cargo/bin" "$root/opt/cargo"
   mount --bind --read-only "$rustup" "$root/opt/rustup"
+  mount --bind --read-only "$python" "$root/opt/python"
   mount --rbind /dev "$root/dev"
   mount --rbind /sys "$root/sys"
   mount -t proc proc "$root/proc"
@@ -59,6 +62,6 @@ exec unshare --mount --pid --fork --kill-child bash -ec '
   cd /home/developer/decube
   setpriv --reuid "$user" --regid "$user" --init-groups \
     env -i HOME=/home/developer LANG=C.UTF-8 SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt \
-    RUSTUP_HOME=/opt/rustup PATH=/opt/cargo:/usr/sbin:/usr/bin:/sbin:/bin "$@" &
+    RUSTUP_HOME=/opt/rustup PATH=/opt/cargo:/opt/python/bin:/usr/sbin:/usr/bin:/sbin:/bin "$@" &
   wait $!
-' - "$root" "$user" "$cargo" "$rustup" "$@"
+' - "$root" "$user" "$cargo" "$rustup" "$python" "$@"

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from decube.applications.keys import RULES
+from decube.applications.compose.keys import RULES
 
 _INTRODUCTION = """# Compose keys
 
-What [`decube deploy`](../start/compose.md) does with each key of the Compose specification. An
+What [`decube deploy`](../guides/compose.md) does with each key of the Compose specification. An
 error stops it before any change, and a warning names the key and continues. A key that is not
 listed is an error. Extensions have no effect, except
-[`x-decube`](../start/compose.md#options).
+[`x-decube`](../guides/compose.md#options).
 """
 
 

@@ -46,7 +46,7 @@ EXCEPTIONS = {
     "foca": "gossip, unmodified: the MPL covers only its own files",
 }
 # Packages whose metadata states no licence, and the one of their LICENSE file.
-UNSTATED = {"pyrage": "MIT"}
+UNSTATED = {"pyrage": "MIT", "requests-unixsocket": "Apache-2.0"}
 
 # Packages with an unusual name for their licence, and its SPDX expression.
 WORDS = {

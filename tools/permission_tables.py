@@ -27,16 +27,17 @@ from decube.api.leases.part import LeasesPart
 from decube.api.pods.part import PodsPart
 from decube.api.problems.part import ProblemsPart
 from decube.api.replication.part import ReplicationPart
+from decube.backup_location.check import LocationCheck
+from decube.backup_location.part import LocationPart
 from decube.config.sections.access import AccessSettings
 from decube.config.sections.jobs import JobsSettings
 from decube.config.sections.snapshot import SnapshotSettings
 from decube.config.settings import Settings
 from decube.daemon.api.part import NodePart
 from decube.daemon.maintenance.part import MaintenancePart
-from decube.daemon.peer_files.location_check import LocationCheck
-from decube.daemon.rotation.part import KeyRotationPart
 from decube.etcd_clusters.part import EtcdClustersPart
 from decube.jobs.part import JobsNeeds, jobs_parts
+from decube.key_rotation.part import KeyRotationPart
 from decube.kit.clock import SystemClock
 from decube.objects.codec import UnreadableRows
 from decube.orchestrator.connection_details import ConnectionDetailsPart
@@ -53,6 +54,7 @@ if TYPE_CHECKING:
 
     from decube.serving.part import GrpcCall, Part
     from decube.serving.rest.permissions import RoutePermission
+    from decube.serving.rest.routing import Route
 
 _NOTHING: Final = cast("Any", None)
 """The store and the server: declarations use neither."""
@@ -62,6 +64,10 @@ _MOVE: Final = (
     *("update persistentvolumeclaims", "delete pods"),
 )
 
+_WORKLOADS = (
+    *("pods", "replicationcontrollers", "jobs.batch", "cronjobs.batch"),
+    *("deployments.apps", "statefulsets.apps", "daemonsets.apps", "replicasets.apps"),
+)
 COMMANDS: Final[Mapping[str, tuple[str, ...]]] = {
     "status": ("get nodeinfo.decube", "list executors.decube", "list snapshots.decube"),
     "pods list": ("list pods",),
@@ -84,6 +90,14 @@ COMMANDS: Final[Mapping[str, tuple[str, ...]]] = {
     "jobs secrets set": ("update jobs/secrets.decube",),
     "jobs secrets list": ("list jobs/secrets.decube",),
     "jobs secrets remove": ("delete jobs/secrets.decube",),
+    "backups location set": (
+        *("get backuplocation.decube", "update backuplocation.decube"),
+        *("create clustersecret.decube", "update clustersecret.decube"),
+    ),
+    "backups location show": ("get backuplocation.decube",),
+    "backups location remove": ("delete backuplocation.decube",),
+    "backups location adopt": ("update backuplocation.decube",),
+    "cluster-secret save": ("create clustersecret.decube", "update clustersecret.decube"),
     "keyring status": ("get keyring.decube",),
     "keyring rotate": ("update keyring.decube", "get keyring.decube"),
     "keyring finish": ("update keyring.decube", "get keyring.decube"),
@@ -136,10 +150,23 @@ COMMANDS: Final[Mapping[str, tuple[str, ...]]] = {
     "snapshots restore": ("get snapshots.decube", "create snapshots/restore.decube"),
     "snapshots download": ("get snapshots.decube", "get snapshots/archive.decube"),
     "snapshots upload": ("get snapshots.decube", "create snapshots/archive.decube"),
+    "apps env list": ("get variables.decube",),
+    "apps env set": ("update variables.decube",),
+    "apps env unset": ("update variables.decube",),
+    "apps env import": ("update variables.decube",),
     "backups create": ("create backups.decube", "get backups.decube"),
     "backups list": ("list backups.decube",),
     "backups show": ("get backups.decube",),
     "backups restore": ("create backups/restore.decube", "get backups.decube", "create pods"),
+    "backups start": (
+        "create backups/restore.decube",
+        *(f"{verb} {kind}" for verb in ("get", "list", "patch") for kind in _WORKLOADS),
+        "list persistentvolumeclaims",
+    ),
+    "backups verify --restore": (
+        *("create backups/verify.decube", "create backups/restore.decube"),
+        *("get backups.decube", "create pods"),
+    ),
     "backups verify": ("create backups/verify.decube", "get backups.decube"),
     "backups delete": ("delete backups.decube", "get backups.decube"),
     "backups schedule": ("list backups/schedule.decube",),
@@ -147,6 +174,9 @@ COMMANDS: Final[Mapping[str, tuple[str, ...]]] = {
     "backups schedule --off": ("delete backups/schedule.decube", "list backups/schedule.decube"),
     "volumes move": _MOVE,
     "volumes recover": (*_MOVE, "create backups/restore.decube"),
+    "volumes list --deleted": ("list persistentvolumeclaims",),
+    "volumes undelete": ("list persistentvolumeclaims", "create persistentvolumeclaims"),
+    "volumes remove CLAIM": ("list persistentvolumeclaims", "delete persistentvolumeclaims"),
     "kv get": ("list keys.decube", "get keys.decube"),
     "kv del": ("deletecollection keys.decube",),
     "kv compact": ("create compactions.decube",),
@@ -216,7 +246,7 @@ def permission_in(text: str) -> Permission:
     return Permission(verb, kind, group)  # type: ignore[arg-type]  # a verb of the table
 
 
-def permissions_page(notice: str) -> str:
+def permissions_page(notice: str, cluster_endpoints: list[Endpoint]) -> str:
     """Return docs/reference/permissions.md."""
     rest = [
         (f"`{method} {path}`", needed.permission)
@@ -233,6 +263,10 @@ def permissions_page(notice: str) -> str:
             "\n## REST\n\n",
             _HEADER.format("route"),
             *(_row(title, permission) for title, permission in rest),
+            "\n## Cluster API\n\n",
+            "[These routes](cluster-api.md) check their users also without access control.\n\n",
+            _HEADER.format("route"),
+            *(_cluster_row(endpoint.route) for endpoint in cluster_endpoints),
             "\n## gRPC\n\n",
             _HEADER.format("call"),
             *(_row(title, permission) for title, permission in grpc),
@@ -252,9 +286,9 @@ it even without access control, in [guarded mode](../operate/access.md#guarded-m
 A route that can watch needs the verb `watch` for that. `decube kv` uses the etcd port, and the REST
 API only to find it. An executor needs no role: its token authorizes calls for its own name.
 `decube jobs run --wait` also needs what `jobs logs` needs, and a job can be
-[restricted to groups](../start/jobs.md#who-may-run-a-job). Commands such as `decube get` need the
+[restricted to groups](../guides/jobs.md#who-may-run-a-job). Commands such as `decube get` need the
 permissions for the Kubernetes objects that they read and change, and so does
-[`decube backups restore`](../operate/application-backups.md#permissions).
+[`decube backups restore`](backup-reference.md#permissions-for-backups).
 """
 
 
@@ -264,11 +298,18 @@ def _row(title: str, permission: Permission) -> str:
     return f"| {title} | {needed} | {role}{' †' if is_guarded(permission) else ''} |\n"
 
 
+def _cluster_row(route: Route) -> str:
+    needed = route.permission
+    role = "cluster-admin" if needed.kind == "cluster-admin" else "-"
+    if needed.kind == "role" and needed.admits is None:
+        role = least_role(needed.permission)
+    return f"| `{route.method} {route.template}` | {needed} | {role} |\n"
+
+
 def _command_row(name: str, needed: tuple[str, ...]) -> str:
     order = ("everybody", "every user", "view", "edit", "admin", "cluster-admin")
     role = max((least_role(permission_in(text)) for text in needed), key=order.index)
-    is_limited = name in ("snapshots create", "snapshots verify")
-    role += " †" if not is_limited and any(map(is_guarded, map(permission_in, needed))) else ""
+    role += " †" if any(map(is_guarded, map(permission_in, needed))) else ""
     return f"| `decube {name}` | {', '.join(f'`{text}`' for text in needed)} | {role} |\n"
 
 
@@ -302,7 +343,7 @@ def parts(*, optional: bool = False) -> tuple[Part, ...]:
         KeysPart(_NOTHING, control),
         MaintenancePart(_NOTHING, {}, metrics),
         snapshots,
-        LocationCheck(_NOTHING, tuple),
+        LocationCheck(_NOTHING),
         ReplicationPart(_NOTHING, None, _NOTHING, metrics),
         AccessPart(_NOTHING, unreadable, control, "embedded"),
         LocalAccessPart(control, _NOTHING),
@@ -311,6 +352,7 @@ def parts(*, optional: bool = False) -> tuple[Part, ...]:
             [
                 ConnectionDetailsPart(_NOTHING, _NOTHING, Path(), _NOTHING, signs_rest=False),
                 KeyRotationPart(_NOTHING),
+                LocationPart(_NOTHING, _NOTHING, _NOTHING),
             ]
             if optional
             else []

@@ -27,6 +27,7 @@ rules, and a binding gives it to users, groups or service accounts, in one names
 | `edit` | also creating, changing and deleting pods, leases and jobs |
 | `admin` | also granting roles in a namespace, and operating the server |
 | `cluster-admin` | everything, also tokens, keys and archives of snapshots |
+| `deploy` | only [deploying applications](../guides/ci.md), without Secrets and `exec` |
 
 Lists of all namespaces, and resources without a namespace, such as leases and snapshots, need a
 role that is granted everywhere. Members of the group `system:masters` may do everything without a

@@ -85,8 +85,8 @@ LIBRARIES: Final = (
     # The parser of the YAML editor, loaded for the first edit.
     _single_module(
         "js-yaml",
-        "5.6.1",
-        "4JvNA7WykflevZVCbqF7eXF6rlAf6MJnjaHtglP4ZL5IILblKtqDvlrQPoGZ9UayRXn+C8SRMCMj7YV7YJlPrw==",
+        "5.7.1",
+        "PNOJ0BahUSTrTOBgSMHm/mkKDAhosUkmomjUu7QiAawvmLHserwKO4BLntNOmHIhGD5qWXvI7a8vGTmdJQifqA==",
         "dist/browser/js-yaml.esm.min.mjs",
     ),
     # CodeMirror, the editor, and all that it imports. Loaded when YAML is shown.
@@ -97,13 +97,13 @@ LIBRARIES: Final = (
     ),
     _single_module(
         "@codemirror/lang-yaml",
-        "6.1.3",
-        "AZ8DJBuXGVHybpBQhmZtgew5//4hv3tdkXnr3vDmOUMJRuB6vn/uuwtmTOTlqEaQFg3hQSVeA90NmvIQyUV6FQ==",
+        "6.1.4",
+        "JbApYqMivIa6ZwP8kCqqAU70QVehZqypbf8wpsdFh1GpPjEdJD54plnduHpd4SgsTdrWoTo2xJdCS1BpE6yBxw==",
     ),
     _single_module(
         "@codemirror/language",
-        "6.13.1",
-        "zfvU2r3TyylQLMj/te+5CnQ0rSqZi8B1oTCBbQkagcLW4Xc6imab6qN+pEJhsuNOLaJqiRyBXp9UhWA1DhVvDw==",
+        "6.13.2",
+        "Psnb2wz2vlSl+N/phwQr9gVGNK8qqc/3xt88OKZNvP0xW5gYTvXDVym4yF59/ZeXjXs0LTmdVDYy5P+PQ9D+CQ==",
     ),
     _single_module(
         "@codemirror/lint",
@@ -127,8 +127,8 @@ LIBRARIES: Final = (
     ),
     _single_module(
         "@codemirror/view",
-        "6.44.3",
-        "mPhbIjcKO7ZM87ewSWnpQzatJgteDP9MQ8SFUtn0rluXiCPPot18Cu1PNlcrg+Ckt0+1uO2L0/2HqTC0eboi+g==",
+        "6.45.0",
+        "vOqTSLzh1DtCb+kz+EF5EMfcYJflcz+O9xK8P7WhgsaROWe2UnepuvYqhDJYykxAZbxvbCIn2Zw4UYRiY1gPFg==",
     ),
     _single_module(
         "@lezer/common",
@@ -142,13 +142,13 @@ LIBRARIES: Final = (
     ),
     _single_module(
         "@lezer/lr",
-        "1.4.14",
-        "f1RBJ41YrcpBXZZyQ29T47mF0QiMlkyPzmAfjejqBIl4pbtsF2lXMVcxI6KR4JjDvT4Jn3Jl2KlQECP74L8r3Q==",
+        "1.4.15",
+        "BHFOZIwX7fs1F7UMzJgjQTLy9JC+lSiKlh7LsX2fbfhENCe9Nh+nFRwgY9l95fU/hhXX9py1lzcC9rZj4q2biQ==",
     ),
     _single_module(
         "@lezer/yaml",
-        "1.0.4",
-        "2lrrHqxalACEbxIbsjhqGpSW8kWpUKuY6RHgnSAFZa6qK62wvnPxA8hGOwOoDbwHcOFs5M4o27mjGu+P7TvBmw==",
+        "1.1.0",
+        "BQYEPmT/2aOJM5mJ0dwDmGp33CyQb9XBAEh389zSnsvO/4WgPx1HGNqz5ZwP8hYkZaDNf757XyHIjAf2gUu49w==",
     ),
     _single_module(
         "@marijn/find-cluster-break",

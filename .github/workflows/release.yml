@@ -34,11 +34,13 @@ jobs:
           init-shell: none
       - name: Install the tools
         run: |
-          rustup toolchain install 1.95.0 --profile minimal --target aarch64-unknown-linux-gnu
-          rustup default 1.95.0
+          rustup toolchain install 1.100.1 --profile minimal --target aarch64-unknown-linux-gnu
+          rustup default 1.100.1
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends binutils-aarch64-linux-gnu bubblewrap \
             debian-archive-keyring qemu-user-static rpm umoci
+          go install golang.org/x/vuln/cmd/govulncheck@latest
+          cargo install --locked cargo-audit
       - name: Allow the user namespaces of the checks
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       # Without the key, which the build scripts of dependencies could read.

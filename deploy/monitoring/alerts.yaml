@@ -1,4 +1,4 @@
-# Alerts of DeCube, for `rule_files` of Prometheus. `decube manual deploy` has an action for each.
+# Alerts of DeCube, for `rule_files` of Prometheus. `decube manual monitoring-reference` has their actions.
 groups:
   - name: decube
     rules:

@@ -11,7 +11,7 @@ and `closed` after `close`. A `TypeError` means a defect in the caller.
 
 from collections.abc import Sequence
 from os import PathLike
-from typing import Literal, Protocol, TypeAlias, final
+from typing import Literal, Protocol, final
 
 from decube._native_front_end import FrontEnd as FrontEnd
 from decube._native_gossip import Gossip as Gossip
@@ -104,11 +104,11 @@ class StoreError(Exception):
     args: tuple[str, str, dict[str, int | str]]
 
 # key, value, create revision, mod revision, version, lease
-_KeyValue: TypeAlias = tuple[bytes, bytes, Revision, Revision, int, LeaseId]
+type _KeyValue = tuple[bytes, bytes, Revision, Revision, int, LeaseId]
 # A transaction's result; the revision for a compaction or a revocation; the lease and its TTL for
 # a grant; the TTL for a keep-alive, 0 without such a lease.
-_Response: TypeAlias = TxnResult | int | tuple[int, int] | StoreError
-_WatchItem: TypeAlias = (
+type _Response = TxnResult | int | tuple[int, int] | StoreError
+type _WatchItem = (
     # whole revisions, oldest first
     tuple[Literal["events"], tuple[Event, ...]]
     # all events up to and including this revision were returned
@@ -121,7 +121,7 @@ _WatchItem: TypeAlias = (
     | tuple[Literal["failed"], StoreError]
 )
 # revision, events, fragment, created, and if it was cancelled the reason and the compact revision
-_WatchResponse: TypeAlias = tuple[int, tuple[Event, ...], bool, bool, tuple[str, int] | None]
+type _WatchResponse = tuple[int, tuple[Event, ...], bool, bool, tuple[str, int] | None]
 
 def encode_range_request(request: RangeRequest) -> bytes:
     """Encode etcd's `RangeRequest`."""
@@ -308,6 +308,9 @@ class EtcdListener:
     def tls_status(self) -> tuple[int, str | None, int] | None:
         """Return the certificate's expiry (Unix time), any reload error, and failed handshakes."""
 
+    def revoke_certificates(self, revoked_before_s: dict[str, int]) -> None:
+        """See `decube.store.embedded.EtcdListener.revoke_certificates`."""
+
     def stop(self, grace_s: float) -> None:
         """Stop accepting connections, and close open ones after `grace_s`. Blocks. Idempotent."""
 
@@ -456,7 +459,7 @@ class Dump:
     def close(self) -> None:
         """Release the dump. Idempotent."""
 
-_DumpItem: TypeAlias = (
+type _DumpItem = (
     # sequence, term, revision, compact revision
     tuple[Literal["head"], int, int, int, int]
     # enabled, revision
@@ -572,7 +575,7 @@ def lz4_decompress(block: bytes, dictionary: bytes) -> bytes:
     """Decompress a block of `lz4_compress`, with the same dictionary. Raises `ValueError`."""
 
 # wall time in seconds since the epoch, level, target, message, fields
-_LogEvent: TypeAlias = tuple[float, str, str, str, dict[str, str | int | float | bool]]
+type _LogEvent = tuple[float, str, str, str, dict[str, str | int | float | bool]]
 
 @final
 class LogQueue:

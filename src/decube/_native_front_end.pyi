@@ -58,5 +58,8 @@ class FrontEnd:
     def tls_status(self) -> tuple[int, str | None, int] | None:
         """See `EtcdListener.tls_status`."""
 
+    def revoke_certificates(self, revoked_before_s: dict[str, int]) -> None:
+        """See `EtcdListener.revoke_certificates`."""
+
     def stop(self, grace_s: float) -> bool:
         """Stop like `EtcdListener.stop`, then let another server write."""

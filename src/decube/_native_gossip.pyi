@@ -2,9 +2,9 @@
 
 # ruff: noqa: PYI021 - this stub is the module's documentation; stubtest compares both
 
-from typing import Literal, Protocol, TypeAlias, final
+from typing import Literal, Protocol, final
 
-_State: TypeAlias = Literal["alive", "suspect", "dead", "left"]
+type _State = Literal["alive", "suspect", "dead", "left"]
 
 class _GossipOptions(Protocol):
     """See `decube.etcd_clusters.peers.gossip.GossipOptions`."""

@@ -3,11 +3,11 @@
 # ruff: noqa: PYI021 - this stub is the module's documentation; stubtest compares both
 
 from pathlib import Path
-from typing import Protocol, Self, TypeAlias, final
+from typing import Protocol, Self, final
 
 # path, message, metadata, timeout in seconds, size limit of a response
-_Request: TypeAlias = tuple[str, bytes, tuple[tuple[str, str], ...], float | None, int]
-_Outcome: TypeAlias = (
+type _Request = tuple[str, bytes, tuple[tuple[str, str], ...], float | None, int]
+type _Outcome = (
     # of `connect`
     GrpcChannel
     # of `unary`: the message and the initial metadata

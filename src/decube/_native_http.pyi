@@ -3,14 +3,12 @@
 # ruff: noqa: PYI021 - this stub is the module's documentation; stubtest compares both
 
 from collections.abc import Iterable
-from typing import Any, Literal, Protocol, TypeAlias, final
+from typing import Any, Literal, Protocol, final
 
-TlsMaterial: TypeAlias = tuple[
-    list[bytes], bytes, list[bytes], Literal["none", "request", "require"]
-]
+type TlsMaterial = tuple[list[bytes], bytes, list[bytes], Literal["none", "request", "require"]]
 """In DER: a certificate chain, its key in PKCS #8, and the CAs of clients."""
-_Headers: TypeAlias = Iterable[tuple[bytes, bytes]]
-_Request: TypeAlias = tuple[int, Any, bytes | None, HttpExchange]
+type _Headers = Iterable[tuple[bytes, bytes]]
+type _Request = tuple[int, Any, bytes | None, HttpExchange]
 """Its id, its ASGI scope, its body or None if that is still arriving, and its exchange."""
 
 class _ConnectionLimits(Protocol):

@@ -3,16 +3,13 @@
 # ruff: noqa: PYI021 - this stub is the module's documentation; stubtest compares both
 
 from collections.abc import Callable
-from typing import Any, NoReturn, TypeAlias, TypeVar, final
+from typing import Any, NoReturn, final
 
-_T = TypeVar("_T")
-_Object: TypeAlias = dict[str, Any]
-_Reject: TypeAlias = Callable[[Any], NoReturn]
+type _Object = dict[str, Any]
+type _Reject = Callable[[Any], NoReturn]
 # Each field's normalizer, and whether an empty value is kept; then the fields that are always
 # present, each with the normalizer of its zero value, or None for null.
-_StructFields: TypeAlias = tuple[
-    dict[str, tuple[Normalizer, bool]], list[tuple[str, Normalizer | None]]
-]
+type _StructFields = tuple[dict[str, tuple[Normalizer, bool]], list[tuple[str, Normalizer | None]]]
 
 @final
 class KubernetesCodec:
@@ -57,7 +54,7 @@ class Normalizer:
 def diff_fields(old: _Object, new: _Object, schema: object) -> tuple[_Object, _Object, _Object]:
     """Return the removed, modified and added fields as `FieldsV1` sets, by a `MergeSchema`."""
 
-def deep_copy(value: _T) -> _T:
+def deep_copy[T](value: T) -> T:
     """Copy the dictionaries and lists of decoded JSON, like `runtime.DeepCopyJSONValue`."""
 
 def join_list_items(

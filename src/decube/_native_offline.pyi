@@ -4,7 +4,7 @@
 
 from collections.abc import Callable
 from os import PathLike
-from typing import Literal, TypeAlias, final
+from typing import Literal, final
 
 from decube._native import _EngineOptions, _KeyValue
 
@@ -41,7 +41,7 @@ def import_etcd_file(path: PathLike[str] | str, options: _EngineOptions) -> dict
     `bad_argument` for another kind of file, `corrupt`, `locked` by a running etcd, `not_empty`.
     """
 
-_Logged: TypeAlias = (
+type _Logged = (
     tuple[Literal["write"], list[tuple[_KeyValue, bool]]]
     | tuple[Literal["lease_grant"], int, int, float]
     | tuple[Literal["lease_keep_alive"], int, float]
@@ -52,7 +52,7 @@ _Logged: TypeAlias = (
 )
 
 # sequence, term, wall time in seconds since the epoch, revision after it, change
-_LogEntry: TypeAlias = tuple[int, int, float, int, _Logged]
+type _LogEntry = tuple[int, int, float, int, _Logged]
 
 def read_log(path: PathLike[str] | str, take: Callable[[list[_LogEntry]], object]) -> None:
     """Pass the entries of a closed store's log, or of a side file, to `take`. Blocks.

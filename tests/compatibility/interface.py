@@ -1,8 +1,8 @@
 """Describes the interface that programs of users depend on, as plain data.
 
-    python -m tests.compatibility.interface > tests/compatibility/released/COMMIT/interface.json
+    python -m tests.compatibility.interface > tests/compatibility/released/148d583ca/interface.json
 
-This was run on each released version. `test_interface.py` checks that nothing of it is missing.
+This was run on 0.7.0. `test_interface.py` checks that nothing of it is missing.
 """
 
 from __future__ import annotations

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 RELEASED = Path(__file__).parent / "released" / "a9347073"
 # A restore raises versions, and controllers update the status as time passes.
-CHANGING_FIELDS = ("resource_version", "status", "managedFields")
+CHANGING_FIELDS = ("resource_version", "status", "managedFields", "updateTimestamp")
 
 
 def unpack(directory: Path, engine: str, released: Path = RELEASED) -> dict[str, Any]:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 
-import pytest
 from tests.compatibility.python_api import api
 
 RECORDED = Path(__file__).parent / "python_api.json"
-RELEASED = sorted(Path(__file__).parent.glob("released/*/python_api.json"))
+RELEASED = Path(__file__).parent / "released/148d583ca/python_api.json"
 
 
 def test_the_python_api_is_as_recorded() -> None:
@@ -19,11 +19,12 @@ def test_the_python_api_is_as_recorded() -> None:
     )
 
 
-@pytest.mark.parametrize("file", RELEASED, ids=lambda file: file.parent.name)
-def test_nothing_of_a_released_python_api_is_missing(file: Path) -> None:
+def test_nothing_of_the_python_api_of_0_7_is_missing() -> None:
     """Unlike the record of today's API, that of a release is never written again."""
     today = api()
-    for module, names in json.loads(file.read_text()).items():
+    # None is the default of that type argument.
+    recorded = re.sub(r"(AsyncGenerator\[\S+), None\]", r"\1]", RELEASED.read_text())
+    for module, names in json.loads(recorded).items():
         for name, released in names.items():
             if isinstance(released, str):
                 assert today[module][name] == released

@@ -1,4 +1,4 @@
-"""A real mail server for alerts, and the commands of a server's owner."""
+"""A real mail server for alerts, and the commands of an administrator."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from email import message_from_bytes, policy
 from typing import TYPE_CHECKING, Any, Final
 
 from aiosmtpd.controller import Controller
-from tests.support.cli import InnerCli
+from tests.support.users import as_owner, logged_in
 from tests.support.waiting import wait_until
 from tools.ports import free_port
 from tools.servers import DECUBE
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from email.message import EmailMessage
 
     from aiosmtpd.smtp import Envelope
+    from tests.support.cli import InnerCli
     from tests.support.orchestrator.server import Orchestrator
     from tools.servers import NodeProcess
 
@@ -71,11 +72,16 @@ def inbox() -> Iterator[Inbox]:
 
 
 def run(node: NodeProcess, *command: str, typed: str = "", code: int = 0) -> str:
-    """Run a command on the machine of a server, and return all its output."""
-    socket = f"unix:{node.environment['DECUBE_NODE_DATA_DIR']}/rest.sock"
-    done = InnerCli({"DECUBE_ADDRESS": socket, "HOME": str(node.directory)})(*command, typed=typed)
+    """Run a command as an administrator, and return all its output."""
+    done = _administrator_of(node)(*command, typed=typed)
     assert done.returncode == code, done.stdout + done.stderr
     return done.stdout + done.stderr
+
+
+def _administrator_of(node: NodeProcess) -> InnerCli:
+    if "--orchestrator" in node.command:
+        return logged_in(node, "cluster-admin")
+    return as_owner(node, reason="without the orchestrator and access control there are no users")
 
 
 def add_mail_receiver(node: NodeProcess, received: Inbox, name: str = "ops") -> None:

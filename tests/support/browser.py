@@ -101,7 +101,9 @@ def _keep(message: ConsoleMessage, problems: list[str]) -> None:
     is_late = "status of 404" in message.text and "/decube/v1/why/" in message.location["url"]
     # The manual's search has a field with `autofocus`, and links lead to sections.
     is_harmless = message.text.startswith("Autofocus processing was blocked")
-    if not (is_rejected or is_late or is_harmless):
+    # A view that is left closes its streams, also those that are still connecting.
+    is_left = "closed before the connection is established" in message.text
+    if not (is_rejected or is_late or is_harmless or is_left):
         problems.append(f"{message.type}: {message.text} {message.location['url']}")
 
 

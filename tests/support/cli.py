@@ -1,4 +1,4 @@
-"""Runs commands of `decube` as a user does."""
+"""Runs commands of `decube`. `users.py` says as whom."""
 
 from __future__ import annotations
 
@@ -6,33 +6,60 @@ import asyncio
 import fcntl
 import os
 import pty
+import signal
 import subprocess
 import sys
 import termios
 import threading
-from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass, field
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
+from dataclasses import KW_ONLY, dataclass, field, replace
 from io import BytesIO, TextIOWrapper
-from typing import TYPE_CHECKING
+from pathlib import Path
+from typing import TYPE_CHECKING, Self
 from unittest.mock import patch
 
+from tests.support.hidden_directory import hiding_directory
 from tests.support.node import DECUBE
+from tests.support.waiting import wait_until
 from tools.signals import restore_signals
 
 from decube.cli.main import run
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-    from pathlib import Path
+    from contextlib import AbstractContextManager
+
+    from tests.support.nodes.containerd import Network
 
 COMMAND_SECONDS_MAX = 60
 
 
 @dataclass
 class Cli:
-    """Runs commands; `environment` selects the node."""
+    """Runs commands; `environment` selects the server and the user.
+
+    Tests get one from `users.logged_in`. One that makes its own gives the `reason`.
+    """
 
     environment: dict[str, str] = field(default_factory=dict)
+    _: KW_ONLY
+    reason: str = ""
+    network: Network | None = None
+    """Where the commands run, if not in the network of the test."""
+
+    def with_variables(self, **variables: str) -> Self:
+        """Return the commands of the same user, with more variables in the environment."""
+        return replace(self, environment=self.environment | variables)
+
+    def in_own_process(self) -> Cli:
+        """Return the commands of the same user, each in a process of its own."""
+        return Cli(self.environment, reason=self.reason, network=self.network)
+
+    def succeed(self, *arguments: str, typed: str = "") -> str:
+        """Run a command that must succeed, and return its output."""
+        done = self(*arguments, typed=typed)
+        assert done.returncode == 0, (arguments, done.stdout, done.stderr)
+        return done.stdout
 
     @staticmethod
     def program() -> Path:
@@ -41,15 +68,16 @@ class Cli:
 
     def __call__(self, *arguments: str, typed: str = "") -> subprocess.CompletedProcess[str]:
         """Run a command until it ends."""
-        return subprocess.run(
-            [DECUBE, *arguments],
-            input=typed,
-            env={**os.environ, **self.environment},
-            capture_output=True,
-            text=True,
-            check=False,
-            timeout=COMMAND_SECONDS_MAX,
-        )
+        with self._in_network():
+            return subprocess.run(
+                [DECUBE, *arguments],
+                input=typed,
+                env={**os.environ, **self.environment},
+                capture_output=True,
+                text=True,
+                check=False,
+                timeout=COMMAND_SECONDS_MAX,
+            )
 
     def on_a_terminal(self, *arguments: str, typed: str, after: str = "") -> tuple[int, str]:
         """Run a command on a terminal; return its exit code and everything it printed.
@@ -57,7 +85,7 @@ class Cli:
         The keys are typed when the text `after` was printed.
         """
         ours, theirs = pty.openpty()
-        with os.fdopen(ours, "r+b", buffering=0) as terminal:
+        with os.fdopen(ours, "r+b", buffering=0) as terminal, self._in_network():
             process = subprocess.Popen(
                 [DECUBE, *arguments],
                 stdin=theirs,
@@ -89,18 +117,34 @@ class Cli:
     @contextmanager
     def start(self, *arguments: str) -> Iterator[subprocess.Popen[str]]:
         """Start a command; it is killed at the end of the block."""
-        with subprocess.Popen(
-            [DECUBE, *arguments],
-            env={**os.environ, **self.environment},
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            text=True,
-            preexec_fn=restore_signals,  # noqa: PLW1509 - it only calls the system
-        ) as process:
+        with self._in_network():
+            process = subprocess.Popen(
+                [DECUBE, *arguments],
+                env={**os.environ, **self.environment},
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                text=True,
+                preexec_fn=restore_signals,  # noqa: PLW1509 - it only calls the system
+            )
+        with process:
             try:
                 yield process
             finally:
                 process.kill()
+
+    def _in_network(self) -> AbstractContextManager[object]:
+        return self.network.entered() if self.network else nullcontext()
+
+
+def press_ctrl_c(command: subprocess.Popen[str]) -> None:
+    """Interrupt a command once it waits.
+
+    If a signal arrives just before a blocking read, Python handles it only after that read. A test
+    that answers the command's last line hits this moment far more often than a person does.
+    """
+    status = Path(f"/proc/{command.pid}/stat")
+    wait_until(lambda: status.read_text().rpartition(")")[2].split()[0] in "SZ", "it waits")
+    command.send_signal(signal.SIGINT)
 
 
 def _take_terminal() -> None:
@@ -128,7 +172,8 @@ class InnerCli(Cli):
                 patched.enter_context(patch.object(sys, name, stream))
                 # The size of the terminal is that of these.
                 patched.enter_context(patch.object(sys, f"__{name}__", stream))
-            code = run(arguments)
+            with hiding_directory(), self._in_network():
+                code = run(arguments)
         texts = (stream.detach().getvalue().decode() for stream in (output, errors))
         return subprocess.CompletedProcess(arguments, code, *texts)
 

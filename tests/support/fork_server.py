@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 MESSAGE_BYTES_MAX = 1 << 18
+HIDDEN_DIRECTORY = runpy.run_path(str(Path(__file__).with_name("hidden_directory.py")))
 # These stay imports on demand: they start threads, or are large and rarely used.
 NOT_PRELOADED = ("obstore", "botocore", "acme", "requests")
 
@@ -90,7 +91,8 @@ def run(request: dict[str, Any], descriptors: list[int]) -> NoReturn:
         os.environ.clear()
         os.environ.update(request["environment"])
         sys.argv = request["arguments"]
-        sys.modules["decube.cli.main"].main()
+        with HIDDEN_DIRECTORY["hiding_directory"]():
+            sys.modules["decube.cli.main"].main()
     except SystemExit as error:
         code = int(error.code or 0)
     except BaseException:  # noqa: BLE001 - as the interpreter does

@@ -23,12 +23,12 @@ PACKAGES_OF_PARTS: Final = {
 # A test file belongs to the first part that lists a name in its path below `tests/unit`,
 # `tests/integration` and so on. The names are matched without `test_` and `.py`.
 PARTS: Final = {
-    "releases": "compatibility packaging installation machine_plans tour deploy pb",
-    "nodes": "containers agent host_network dns service_proxy network_policies policies node_state "
-    "runtime_reports",
+    "releases": "compatibility packaging installation machine_updates tour deploy pb",
+    "nodes": "containers cri agent host_network dns service_proxy network_policies policies "
+    "node_state disk_images runtime_reports conformance/docker",
     "apiserver": "conformance/orchestrator apiserver registry kube",
-    "orchestrator": "orchestrator controllers scheduler reconcile conformance_lab transfer "
-    "images cluster_images applications backups plans",
+    "orchestrator": "orchestrator controllers scheduler reconcile conformance_lab object_transfer "
+    "images cluster_images applications databases backups drains replicas plans operations",
     "jobs": "jobs executor",
     "etcd-clusters": "etcd_clusters growth",
     "web": "web",

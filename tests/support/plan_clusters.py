@@ -54,10 +54,10 @@ def service(name: str) -> Object:
 
 async def _make(changes: list[Change], after_s: float) -> list[bytes]:
     from decube.kube import kinds  # noqa: PLC0415 - only the child needs these
-    from decube.plan_sandbox.changes import ChangeMaker  # noqa: PLC0415
-    from decube.plan_sandbox.loading import ClusterLoader  # noqa: PLC0415
-    from decube.plan_sandbox.memory_store import MemoryStore  # noqa: PLC0415
-    from decube.plan_sandbox.planner import start_sandbox  # noqa: PLC0415
+    from decube.plans.sandbox.changes import ChangeMaker  # noqa: PLC0415
+    from decube.plans.sandbox.loading import ClusterLoader  # noqa: PLC0415
+    from decube.plans.sandbox.memory_store import MemoryStore  # noqa: PLC0415
+    from decube.plans.sandbox.planner import start_sandbox  # noqa: PLC0415
 
     store = MemoryStore()
     loader = ClusterLoader(store, is_foreign=False)
@@ -73,7 +73,7 @@ async def _make(changes: list[Change], after_s: float) -> list[bytes]:
 if __name__ == "__main__":
     import os
 
-    from decube.plan_sandbox.virtual_time import VirtualTimeLoop
+    from decube.plans.sandbox.virtual_time import VirtualTimeLoop
 
     _output = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)

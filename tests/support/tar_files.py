@@ -1,4 +1,4 @@
-"""Unpacks the tests' own tar files, also with Debian 12's Python 3.11.2, which has no filters."""
+"""Unpacks the tests' own tar files."""
 
 from __future__ import annotations
 
@@ -13,9 +13,7 @@ if TYPE_CHECKING:
 def extract_trusted(archive: tarfile.TarFile, directory: Path | str) -> None:
     """Unpack all members for this user, with their modes."""
 
-    def without_owner(member: tarfile.TarInfo) -> tarfile.TarInfo:
-        member.uid, member.gid, member.uname, member.gname = os.geteuid(), os.getegid(), "", ""
-        return member
+    def without_owner(member: tarfile.TarInfo, _path: str) -> tarfile.TarInfo:
+        return member.replace(uid=os.geteuid(), gid=os.getegid(), uname="", gname="")
 
-    archive.extraction_filter = lambda member, _path: member
-    archive.extractall(directory, map(without_owner, archive))  # noqa: S202 - our own files
+    archive.extractall(directory, filter=without_owner)  # noqa: S202 - our own files

@@ -160,6 +160,7 @@ TOOLS: Final[dict[str, Tool]] = {
     "conntrack": _debian("conntrack"),
     "containerd": _debian("containerd"),
     "curl": _debian("curl"),
+    "dbus-daemon": _debian("dbus-daemon"),
     "etcdctl 3.4": _etcd_client("etcdctl", "3.4", "apt-get install etcd-client"),
     "fish": _debian("fish"),
     "git": _debian("git"),
@@ -178,6 +179,8 @@ TOOLS: Final[dict[str, Tool]] = {
         _condition(lambda: ctypes.util.find_library("seccomp")), "apt-get install libseccomp2"
     ),
     "minisign": _debian("minisign"),
+    "mkfs.ext4": _debian("e2fsprogs", "mkfs.ext4"),
+    "mkfs.xfs": _debian("xfsprogs", "mkfs.xfs"),
     "musl-gcc": _debian("musl-tools", "musl-gcc"),
     "nft": _debian("nftables", "nft"),
     "openssl": _debian("openssl"),
@@ -186,6 +189,7 @@ TOOLS: Final[dict[str, Tool]] = {
     "setpriv": _debian("util-linux", "setpriv"),
     "shellcheck": _debian("shellcheck"),
     "systemd-analyze": _debian("systemd", "systemd-analyze"),
+    "tc": _debian("iproute2", "tc"),
     "wget": _debian("wget"),
     "zsh": _debian("zsh"),
     "modprobe": _debian("kmod", "modprobe"),
@@ -193,10 +197,16 @@ TOOLS: Final[dict[str, Tool]] = {
     "qemu": _debian("qemu-system-x86", "qemu-system-x86_64"),
     "qemu for arm64": _debian("qemu-user-static", "qemu-aarch64-static"),
     "binutils for arm64": _debian("binutils-aarch64-linux-gnu", "aarch64-linux-gnu-strip"),
+    "mkfs.btrfs": _debian("btrfs-progs", "mkfs.btrfs"),
     "buildah": _debian("buildah netavark", "buildah"),
+    "govulncheck": Tool(
+        _program("govulncheck"), "go install golang.org/x/vuln/cmd/govulncheck@latest"
+    ),
+    "cargo-audit": Tool(_program("cargo-audit"), "cargo install --locked cargo-audit"),
     "podman": _debian("podman netavark", "podman"),
     "docker": _debian("docker.io", "docker"),
     "bwrap": _debian("bubblewrap", "bwrap"),
+    "sqlite3": _debian("sqlite3", "sqlite3"),
     "PostgreSQL": Tool(
         lambda: next(Path("/usr/lib/postgresql").glob("*/bin/postgres"), None),
         "apt-get install postgresql",
@@ -215,7 +225,7 @@ TOOLS: Final[dict[str, Tool]] = {
     "etcdctl": _etcd_client("etcdctl", "3.7", _BY_GO),
     "etcdutl": _etcd_client("etcdutl", "3.7", _BY_GO),
     **_built(_BY_GO, "benchmark", "crowd", "kubecheck", "robustness", "tikv"),
-    **_built(_BY_GO, "decube-compose"),
+    **_built(_BY_GO, "decube-compose", "probe"),
     **_built(_SLOW, "critest", "e2e.test", "csi-attacher", "csi-provisioner", "csi-resizer"),
     **_built(_SLOW, "sample-device-plugin", "test-driver"),
     "controller-runtime's suites": Tool(_file(_PEERS / "bin" / "controller-runtime"), _SLOW),
@@ -242,10 +252,6 @@ TOOLS: Final[dict[str, Tool]] = {
     ),
     "tofu": Tool(_program(_PEERS / "bin/opentofu/bin/tofu"), f"install micromamba, {_CLIENTS}"),
     "kopf": Tool(_program(_PEERS / "python" / "bin" / "kopf"), "make kubernetes"),
-    "newer Python": Tool(
-        _program(_PEERS / "newer-python" / "bin" / "python", "python3.13"),
-        "install micromamba, then: make newer-python",
-    ),
     "axe-core": Tool(
         _file(ROOT / "tools/web/node_modules/axe-core/axe.min.js"),
         "install npm, then: make web-tools",
@@ -260,9 +266,14 @@ TOOLS: Final[dict[str, Tool]] = {
     "Debian kernel": Tool(
         _file(_PEERS / "bin" / "debian-kernel"), "install kmod, then: make debian-kernel"
     ),
+    "nginx and Redis": Tool(_file(_PEERS / "bin" / "nginx-and-redis"), "make nginx-and-redis"),
     "NFS tools": Tool(_file(_PEERS / "bin" / "nfs-tools"), "make nfs-tools"),
     "Debian root": Tool(
         _file(_PEERS / "bin" / "debian-root"), "install debootstrap, then: make debian-root"
+    ),
+    "Docker root": Tool(
+        _file(_PEERS / "bin" / "docker-root"),
+        "install debootstrap and micromamba, then: make docker-root",
     ),
     "firewalls": Tool(
         _file(_PEERS / "bin" / "firewalls"),
@@ -272,6 +283,7 @@ TOOLS: Final[dict[str, Tool]] = {
         _program(_TARGET / "debug" / "examples" / "store_under_test"), "make store-under-test"
     ),
     # Privileges.
+    "loop devices": Tool(_file(Path("/dev/loop-control"))),
     "root": Tool(_condition(lambda: os.geteuid() == 0), "run the tests as root"),
     "mounts": Tool(_succeeds("unshare", "--mount", "true"), "run the tests as root"),
     "network namespaces": Tool(_succeeds("unshare", "--net", "true"), "run the tests as root"),

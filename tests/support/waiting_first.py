@@ -7,24 +7,23 @@ from __future__ import annotations
 
 from itertools import islice
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import pytest
 
 if TYPE_CHECKING:
     from collections.abc import Generator
 
-_Test = TypeVar("_Test")
 _INTEGRATION: Final = Path(__file__).resolve().parents[1] / "integration"
 _WAITING: Final = (f"{_INTEGRATION}/containers/", f"{_INTEGRATION}/etcd_clusters/")
 
 
-def interleave(waiting: list[_Test], others: list[_Test], workers: int) -> list[_Test]:
+def interleave[Test](waiting: list[Test], others: list[Test], workers: int) -> list[Test]:
     """Order tests so that two thirds of the workers begin with a share of `waiting`.
 
     xdist's `worksteal` gives each worker a contiguous range, and steals from the ends of ranges.
     """
-    ordered: list[_Test] = []
+    ordered: list[Test] = []
     total, lanes, rest = len(waiting) + len(others), max(workers * 2 // 3, 1), iter(others)
     for lane in range(lanes):
         size = (total - len(ordered)) // (workers - lane)

@@ -47,11 +47,7 @@ class ForkServer:
         self._socket, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
         self._lock = threading.Lock()
         self._variables = _read_at_import(environment)
-        # In `make test-compat`, this file is a link, and the tests run in another environment.
-        python, program = (
-            DECUBE.with_name("python"),
-            Path(__file__).resolve().with_name("fork_server.py"),
-        )
+        python, program = DECUBE.with_name("python"), Path(__file__).with_name("fork_server.py")
         with theirs:
             # Pipes, so that Python's streams do not remember that they can seek.
             self._process = subprocess.Popen(

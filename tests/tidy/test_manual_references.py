@@ -9,6 +9,7 @@ from collections import Counter
 from functools import cache
 from pathlib import Path
 
+from decube.manual.former_names import FORMER_NAMES
 from decube.manual.pages import find_pages, list_pages
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -63,6 +64,10 @@ def test_references_name_existing_pages_and_sections() -> None:
     texts = files(*SHIPPED, "*.md", "tools/*.sh")
     assert sum(len(REFERENCE.findall(text)) for text in texts.values()) > 40
     assert {name: dead for name, text in texts.items() if (dead := dead_references(text))} == {}
+
+
+def test_former_names_lead_to_existing_sections() -> None:
+    assert dead_references(" ".join(f"`decube manual {to}`" for to in FORMER_NAMES.values())) == []
 
 
 def test_users_are_not_sent_to_the_source_tree() -> None:

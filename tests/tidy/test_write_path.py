@@ -2,7 +2,7 @@
 
 A module can write one only if it knows a kind, so all modules are checked that import the
 registry, Kubernetes' kinds or the RBAC kinds. None may construct a `Put`, a `Delete`, or an
-`Objects`, which writes for it, unless it is listed here.
+`Objects` or `Table`, which write for it, unless it is listed here.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from decube import registry
 from decube.access.authorization import kinds as rbac_kinds
 from decube.kube import kinds
 from decube.objects.objects import Objects
+from decube.store.table import Table
 from decube.store.types import Delete, Put
 
 if TYPE_CHECKING:
@@ -35,10 +36,14 @@ WRITERS = {
     "access/planted_grants.py": "revokes bindings that were written while the API was open",
     # Damaged rows, which the registry cannot read.
     "cli/store/repair.py": "`decube store repair`",
+    # A restored store, before a server has opened it.
+    "backups/recovery/preparation.py": "the state that the lost machines had reported",
     # Only the copy of a cluster, in memory.
-    "plan_sandbox/volume_moves.py": "the immutable node affinity of a volume that a plan moves",
+    "plans/sandbox/volume_moves.py": "the immutable node affinity of a volume that a plan moves",
     # Keys that are no objects.
     "registry/admission/plugins/teams.py": "the version of all teams, which it hands to commit",
+    "backups/server/restoring/last_guards.py": "the guards that a deleted namespace had",
+    "applications/projects/trust.py": "the hashes of revisions that have run",
     "registry/networks.py": "the networks of the cluster",
     "orchestrator/bootstrap.py": "the secret of the cluster",
     "orchestrator/renewal_forwarding.py": "renewals of node Leases, for the other servers",
@@ -46,7 +51,7 @@ WRITERS = {
 }
 """By the end of the path, with what each writes."""
 KNOWS_KEYS = (registry.__name__, kinds.__name__, rbac_kinds.__name__)
-WRITING_CLASSES = {Put.__name__, Delete.__name__, Objects.__name__}
+WRITING_CLASSES = {Put.__name__, Delete.__name__, Objects.__name__, Table.__name__}
 
 
 def constructs_writes(source: str) -> bool:

@@ -62,7 +62,7 @@ class Cluster:
 
             started_s = used_s()
             result = clients.read_result()
-            clients_s, nodes_s, etcd_s = map(operator.sub, used_s(), started_s)
+            clients_s, nodes_s, etcd_s = map(operator.sub, used_s(), started_s, strict=False)
             clients.end()
         if not result["count"]:
             raise FailedError(f"kubesim {command} completed no operation")

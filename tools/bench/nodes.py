@@ -14,8 +14,8 @@ from tests.support.nodes.containerd import IMAGE, private_containerd
 
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
-from decube.containers.client import ContainerRuntime
-from decube.containers.types import ContainerConfig, SandboxConfig
+from decube.cri.client import ContainerRuntime
+from decube.cri.types import ContainerConfig, SandboxConfig
 from tools.bench.figures import MET, MISSED, Section
 from tools.bench.lost_node import measure_lost_node
 from tools.bench.orchestrator import pod_latency_ms

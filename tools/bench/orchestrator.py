@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 ABOUT = f"""\
 The real control plane is kube-apiserver, kube-controller-manager and kube-scheduler 1.34.3 on etcd
 3.7.1, with 5,000 requests in a second allowed instead of 20 or 50. DeCube runs on Python
-{python_version()}; the container image has 3.13. `decube simulate nodes` runs the nodes of both.
+{python_version()}. `decube simulate nodes` runs the nodes of both.
 All share the cores. CPU for each pod includes that of the nodes."""
 NODES, MANY_NODES = 1000, 5000
 CLIENTS = 32

@@ -54,7 +54,7 @@ class Member:
             connection.request("POST", f"/v3/{path}", json.dumps(request or {}))
             response = connection.getresponse()
             found: dict[str, Any] = json.load(response)
-        except (OSError, ValueError, http.client.HTTPException):
+        except OSError, ValueError, http.client.HTTPException:
             return None
         finally:
             connection.close()
@@ -176,7 +176,7 @@ class ManagedTrio(Trio):
             # Another process can have its number by now.
             if f"--data-dir={member.directory}\0".encode() in command:
                 os.kill(record["pid"], signal.SIGKILL)
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return
 
 

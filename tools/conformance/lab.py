@@ -22,13 +22,13 @@ from typing import TYPE_CHECKING, Final
 
 from tests.support.no_metadata import NO_METADATA
 
-from decube.containers.containerd_config import (
+from decube.cri.containerd_config import (
     PAUSE_IMAGE,
     ContainerdVersion,
     can_lower_oom_score,
     render_config,
 )
-from decube.containers.pause_image import import_pause_image
+from decube.cri.pause_image import import_pause_image
 from tools.conformance.images import ADDED_IMAGES, ensure_e2e_images
 from tools.conformance.machines import LabError, Machine, wait_until
 from tools.conformance.services import REGISTRY_PORT

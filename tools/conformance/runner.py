@@ -142,7 +142,7 @@ class SpecRunner:
         """Record the specs that a process has started, and return whether there are any."""
         try:
             started = [spec for spec in read_report(report.read_bytes()) if spec.is_started]
-        except (FileNotFoundError, msgspec.DecodeError):  # A signal can cut the report short.
+        except FileNotFoundError, msgspec.DecodeError:  # A signal can cut the report short.
             return False
         report.unlink()  # It lists thousands of other specs too.
         for spec in started:

@@ -7,14 +7,14 @@ until its last share has ended. So specs that wait for minutes start first, in s
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from tools.conformance.specs import is_serial, is_slow
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-Share: TypeAlias = "Sequence[str]"
+type Share = Sequence[str]
 
 SLOW_PROCESSES_MAX: Final = 16
 """Slow specs mostly wait, so they run in addition to the others."""

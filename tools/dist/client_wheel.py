@@ -19,7 +19,15 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 ROOT: Final = Path(__file__).resolve().parents[2]
-LIBRARIES: Final = ("cyclopts", "msgspec", "PyYAML", "rich", "structlog", "typing-extensions")
+LIBRARIES: Final = (
+    "cyclopts",
+    "httptools",
+    "msgspec",
+    "python-socks",
+    "PyYAML",
+    "rich",
+    "structlog",
+)
 """The dependencies that client commands need. Each has wheels for macOS and Windows."""
 
 _LEFT_OUT: Final = re.compile(

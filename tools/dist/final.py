@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from tools.dist import image, sandbox
+from tools.dist import advisories, image, sandbox
 from tools.dist.archive import epoch_seconds, write_archive, write_checksums
 from tools.dist.build import portable_release
 from tools.dist.checks import check_files
@@ -65,6 +65,7 @@ def make_release(
     if key:
         check_signing_key(key)
     _check_machine(architectures)
+    advisories.check_advisories()
     commit_time = build_time()
     with locked("release"):
         files = empty_directory(UNCHECKED)
@@ -146,6 +147,7 @@ def _find_missing_tools(architectures: Sequence[Architecture]) -> Iterator[str]:
     if missing := [package for program, package in packages.items() if not shutil.which(program)]:
         yield f"apt-get install {' '.join(missing)}"
     yield from (f"install {name}" for name in ("go", "micromamba") if not shutil.which(name))
+    yield from (command for name, command in advisories.TOOLS.items() if not shutil.which(name))
 
 
 def _build_architecture(

@@ -20,7 +20,7 @@ from tools.dist.layers import HERE, copy_file, ensure_layer, regular_files, remo
 if TYPE_CHECKING:
     from tools.dist.architectures import Architecture
 
-VERSION: Final = "3.13"
+VERSION: Final = "3.15"
 EXECUTABLE: Final = f"python/bin/python{VERSION}"
 STANDARD_LIBRARY: Final = f"python/lib/python{VERSION}"
 SITE_PACKAGES: Final = f"{STANDARD_LIBRARY}/site-packages"

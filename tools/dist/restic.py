@@ -1,7 +1,6 @@
 """The layer of restic: conda-forge's static build for x86-64, and Debian 13's for ARM.
 
-conda-forge has none for ARM, and Go's module proxy has no version after 0.10 to build from.
-Debian's starts like the network tools, with the C library in `lib/`.
+conda-forge has none for ARM. Debian's starts like the network tools, with the C library in `lib/`.
 """
 
 from __future__ import annotations
@@ -19,8 +18,9 @@ if TYPE_CHECKING:
     from tools.dist.architectures import Architecture
 
 _LICENCE: Final = "BSD-2-Clause"
+_CONDA_VERSION: Final = "0.18.1"
 _CONDA_PACKAGE: Final = (
-    "https://conda.anaconda.org/conda-forge/linux-64/restic-0.18.1-ha8f183a_0.conda"
+    f"https://conda.anaconda.org/conda-forge/linux-64/restic-{_CONDA_VERSION}-ha8f183a_0.conda"
     "#1e2d4fe6361205cc1e40282284fe616f504999368f5bed1a5791b670a63f451c"
 )
 _DEBIAN_SUITE: Final = "trixie"
@@ -31,6 +31,9 @@ _DEBIAN_PACKAGE: Final = debian.Package(
     "restic",
     "0.18.0-1",
 )
+_MODULE: Final = "github.com/restic/restic"
+CONDA_MODULE: Final = f"{_MODULE}@v{_CONDA_VERSION}"
+DEBIAN_MODULE: Final = f"{_MODULE}@v{_DEBIAN_PACKAGE.source_version.partition('-')[0]}"
 _SCRIPT: Final = HERE / "files" / "network-tool.sh"
 
 

@@ -1,6 +1,6 @@
 module decube.dev/tools/peers
 
-go 1.26
+go 1.27.0
 
 tool (
 	decube.dev/tools/peers/crowd

@@ -212,7 +212,8 @@ impl<'a> Node<'a> {
     }
 
     fn elements(&self) -> impl Iterator<Item = (usize, &'a [u8])> {
-        self.body.chunks_exact(ELEMENT_BYTES).take(self.header.count.into()).enumerate()
+        let (elements, _) = self.body.as_chunks::<ELEMENT_BYTES>();
+        elements.iter().map(<[u8; _]>::as_slice).take(self.header.count.into()).enumerate()
     }
 
     fn leaf_items<E: From<Error>>(

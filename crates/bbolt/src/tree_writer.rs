@@ -77,7 +77,7 @@ impl TreeWriter {
 
     /// Takes the pages that are complete.
     pub(crate) fn take(&mut self) -> Vec<u8> {
-        self.out.as_mut().map(mem::take).unwrap_or_default()
+        self.out.as_mut().map_or_default(mem::take)
     }
 
     /// The size of the pages that can be taken.

@@ -208,7 +208,7 @@ impl OfflineRestore {
     fn dump_point(&self) -> Result<Point, OfflineError> {
         self.decoder.finish()?;
         let DumpHead { revision, sequence, .. } = self.head.unwrap_or_default();
-        let wall = self.decoder.origin().map(|origin| origin.created_at).unwrap_or_default();
+        let wall = self.decoder.origin().map_or_default(|origin| origin.created_at);
         Ok(Point { revision, sequence, wall })
     }
 

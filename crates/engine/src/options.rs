@@ -102,7 +102,7 @@ impl Options {
             checkpoint_entries_min: 0,
             // The newest one, and one as a fallback.
             checkpoints_kept: 2,
-            log_retention: Duration::from_secs(24 * 60 * 60),
+            log_retention: Duration::from_hours(24),
             log_retention_bytes: 1 << 30,
             covered_segments_max: None,
             queue_length_max: 50_000,

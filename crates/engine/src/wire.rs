@@ -52,7 +52,7 @@ pub(crate) fn expect_varint(input: &mut &[u8], field: u8) -> Option<i64> {
 fn expect_number(input: &mut &[u8]) -> Option<u64> {
     let before = input.len();
     let number = read_varint(input)?;
-    let bytes = (u64::BITS - number.leading_zeros()).div_ceil(7);
+    let bytes = number.bit_width().div_ceil(7);
     (before - input.len() == bytes as usize).then_some(number)
 }
 

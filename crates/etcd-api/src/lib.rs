@@ -33,7 +33,7 @@ mod store;
 pub mod wire;
 mod worker;
 
-pub use access::OwnerToken;
+pub use access::{OwnerToken, Revocations};
 pub use auth::{JwtError, JwtOptions, server_proof};
 pub use decube_front_end as front_end;
 pub use decube_tls as tls;

@@ -116,10 +116,10 @@ impl ServeOptions {
             streams_per_connection_max: 10_000,
             header_bytes_max: 256 << 10,
             first_byte_timeout: Duration::from_secs(15),
-            ping_interval: Duration::from_secs(2 * 60 * 60),
+            ping_interval: Duration::from_hours(2),
             ping_timeout: Duration::from_secs(20),
             client_ping_interval_min: Duration::from_secs(5),
-            watch_progress_notify_interval: Duration::from_secs(10 * 60),
+            watch_progress_notify_interval: Duration::from_mins(10),
         }
     }
 

@@ -21,6 +21,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
+use crate::access::Revocations;
 use crate::auth::{JwtError, Users};
 use crate::front::FrontRouter;
 use crate::inbox::Inbox;
@@ -63,6 +64,7 @@ pub enum ServeError {
 pub struct EtcdServer {
     local_address: SocketAddr,
     tls: Option<ServerTls>,
+    revocations: Revocations,
     draining: CancellationToken,
     aborting: CancellationToken,
     threads: Mutex<Threads>,
@@ -135,6 +137,7 @@ impl EtcdServer {
         let local_address = listener.local_addr()?;
         let draining = CancellationToken::new();
         let aborting = CancellationToken::new();
+        let revocations = Revocations::new();
         let counters: Arc<[_]> =
             (0..options.workers.get()).map(|_| Arc::new(Counters::default())).collect();
         let shared = Shared {
@@ -144,6 +147,7 @@ impl EtcdServer {
             draining: draining.clone(),
             users,
             members: Arc::default(),
+            revocations: revocations.clone(),
             tls: tls.clone(),
         };
         let mut senders = Vec::new();
@@ -170,7 +174,7 @@ impl EtcdServer {
         let (workers, with_tls) = (options.workers, tls.is_some());
         tracing::info!(address = %local_address, workers, with_tls, "etcd API is served");
         let threads = Mutex::new(Threads { handles, ended });
-        Ok(Self { local_address, tls, draining, aborting, threads })
+        Ok(Self { local_address, tls, revocations, draining, aborting, threads })
     }
 
     /// Where clients connect to.
@@ -183,6 +187,12 @@ impl EtcdServer {
     #[must_use]
     pub fn tls(&self) -> Option<&ServerTls> {
         self.tls.as_ref()
+    }
+
+    /// The client certificates whose connections it closes.
+    #[must_use]
+    pub fn revocations(&self) -> &Revocations {
+        &self.revocations
     }
 
     /// Stops accepting, ends streams so that clients reconnect to another server, and finishes the

@@ -107,7 +107,7 @@ impl Watchers {
         if is_compacted {
             self.ready.push(WatchItem::Compacted { id, compact_revision });
         }
-        let next = Some(first).filter(|_| !is_compacted);
+        let next = (!is_compacted).then_some(first);
         self.by_id.insert(id, Watcher { request, next, compact_revision });
         // A pass visits all watchers, so only one that has items already may cause it.
         if first <= revision {

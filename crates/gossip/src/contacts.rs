@@ -54,7 +54,7 @@ impl Contacts {
     }
 
     pub(crate) fn offered(&self, address: &str) -> MetadataVersion {
-        self.by_address.get(address).map(|contact| contact.offered).unwrap_or_default()
+        self.by_address.get(address).map_or_default(|contact| contact.offered)
     }
 
     /// A connection ended. `pause` is the one after the first failure.

@@ -186,7 +186,7 @@ impl Protocol {
         let own = (&self.foca.identity().address, &self.metadata);
         let newer = metadata_list.chain([own]).filter(|(owner, metadata)| {
             let version = peer_versions.iter().find(|(address, _)| address == *owner);
-            metadata.version > version.map(|(_, version)| *version).unwrap_or_default()
+            metadata.version > version.map_or_default(|(_, version)| *version)
         });
         newer
             .map(|(owner, metadata)| (Arc::clone(owner), metadata.clone()))
@@ -218,7 +218,7 @@ impl Protocol {
             self.rejoin(claim.generation);
         }
         let has = others.iter().find(|entry| entry.member.id().address == own.address);
-        let has = has.map(|entry| entry.metadata).unwrap_or_default();
+        let has = has.map_or_default(|entry| entry.metadata);
         let entries: Vec<Entry> = [sender].into_iter().chain(others).collect();
         let is_new = |entry: &&Entry| self.peers.find(entry.member.id()).is_none();
         let new: Vec<MemberId> =

@@ -13,7 +13,7 @@ use crate::identity::MemberId;
 use crate::window::Window;
 
 /// Dead and left members are listed for this time.
-pub(crate) const RETENTION: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const RETENTION: Duration = Duration::from_hours(24);
 
 /// Members that are down leave room for the others, also where machines get new addresses often.
 const DOWN_MAX: usize = MEMBERS_MAX / 2;

@@ -40,7 +40,7 @@ const GOSSIPS_PER_PROBE: u32 = 5;
 const PROBES_PER_EXCHANGE: u32 = 3;
 
 /// The start of this process, in its own time. Other members report signs of life from before it.
-const START: Duration = Duration::from_secs(2 * 24 * 3600);
+const START: Duration = Duration::from_hours(48);
 
 /// An IO operation that the caller must perform.
 #[derive(Clone, Debug)]

@@ -97,7 +97,7 @@ async fn establish_and_serve(
 
 pub(crate) async fn serve_unix(stream: UnixStream, server: Rc<Server>) {
     let Ok(address) = stream.local_addr() else { return };
-    let path = address.as_pathname().map(Path::to_owned).unwrap_or_default();
+    let path = address.as_pathname().map_or_default(Path::to_owned);
     let account = server.shared.budget.open(Ipv4Addr::UNSPECIFIED.into());
     account.admit(OWNER);
     let established = Established::plain(stream, &server);

@@ -53,6 +53,8 @@ struct Inbound {
     is_complete: bool,
     /// Whether the application has asked for the body.
     is_wanted: bool,
+    /// Whether the application has declared that it does not keep the body.
+    is_streamed: bool,
 }
 
 #[derive(Default)]
@@ -122,9 +124,12 @@ impl Exchange {
         self.account.is_evicted()
     }
 
-    /// Declares that the application does not keep the body, so that it may have any size.
+    /// Declares that the application does not keep the body, so that it may have any size, and the
+    /// timeout applies to each wait for more of it.
     pub fn stream_body(&self) {
-        self.state.lock().holdings.forget_body();
+        let mut state = self.state.lock();
+        state.holdings.forget_body();
+        state.inbound.is_streamed = true;
     }
 
     /// Sets how much the application holds for the request beside its head and body.
@@ -247,6 +252,10 @@ impl Exchange {
         let mut state = self.state.lock();
         state.register(context);
         state.outbound.is_open()
+    }
+
+    pub(crate) fn is_body_streamed(&self) -> bool {
+        self.state.lock().inbound.is_streamed
     }
 
     pub(crate) fn allowed_pause(&self) -> Duration {

@@ -43,7 +43,7 @@ const HYPER_BYTES: usize = 8 << 10;
 const TUNNEL_READ_BYTES: usize = 16 << 10;
 
 /// The far end of a tunnel, such as a command in a pod, may leave its input unread for long.
-const TUNNEL_STALL_TIME: Duration = Duration::from_secs(4 * 3600);
+const TUNNEL_STALL_TIME: Duration = Duration::from_hours(4);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {

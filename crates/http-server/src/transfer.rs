@@ -141,6 +141,7 @@ impl<B: RequestBody> Upload<B> {
         context: &mut Context<'_>,
     ) -> Poll<Result<(), Rejection>> {
         self.awaits_continue = self.awaits_continue && !exchange.is_body_wanted(context);
+        self.is_streamed = self.is_streamed || exchange.is_body_streamed();
         let waits_for_client = loop {
             if self.awaits_continue || !exchange.has_room(context) {
                 break false;

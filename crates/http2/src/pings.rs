@@ -21,7 +21,7 @@ const BDP_ACK_BYTES: usize = 32 << 10;
 const KEEP_ALIVE_PING: PingPayload = *b"is alive";
 
 /// Without an open call, a client has little reason to ping.
-const INTERVAL_MIN_WITHOUT_CALLS: Duration = Duration::from_secs(2 * 60 * 60);
+const INTERVAL_MIN_WITHOUT_CALLS: Duration = Duration::from_hours(2);
 const STRIKES_MAX: u8 = 2;
 
 pub(crate) struct Pings {

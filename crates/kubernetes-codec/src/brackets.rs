@@ -60,7 +60,7 @@ impl Scanner {
         let mut escaped = u64::from(std::mem::take(&mut self.is_escaped));
         let mut backslashes = mask(block, |byte| byte == b'\\') & !escaped;
         while backslashes != 0 {
-            let first = backslashes & backslashes.wrapping_neg();
+            let first = backslashes.isolate_lowest_one();
             escaped |= first << 1;
             self.is_escaped = first >> 63 == 1;
             backslashes &= !(first | escaped);

@@ -1,5 +1,6 @@
 //! The port of a store in a storage cluster.
 
+use std::collections::HashMap;
 use std::path::PathBuf;
 
 use decube_engine::Revision;
@@ -89,6 +90,11 @@ impl PyFrontEnd {
             let status = tls.status();
             (status.not_after_s, status.rejected, tls.handshake_failures())
         }))
+    }
+
+    fn revoke_certificates(&self, revoked_before_s: HashMap<String, u64>) -> PyResult<()> {
+        self.server.get()?.revocations().replace(revoked_before_s);
+        Ok(())
     }
 
     fn stop(&self, py: Python<'_>, grace_s: f64) -> PyResult<bool> {

@@ -1,5 +1,7 @@
 //! The port that serves etcd's API.
 
+use std::collections::HashMap;
+
 use decube_engine::Engine;
 use decube_etcd_api::{EtcdServer, FindPrimary, ServeOptions};
 use pyo3::prelude::*;
@@ -38,6 +40,11 @@ impl PyEtcdListener {
             let status = tls.status();
             (status.not_after_s, status.rejected, tls.handshake_failures())
         }))
+    }
+
+    fn revoke_certificates(&self, revoked_before_s: HashMap<String, u64>) -> PyResult<()> {
+        self.server.get()?.revocations().replace(revoked_before_s);
+        Ok(())
     }
 
     fn stop(&self, py: Python<'_>, grace_s: f64) -> PyResult<bool> {

@@ -105,7 +105,7 @@ pub(crate) async fn send(
 }
 
 fn prove(token: Option<&Token>, side: Side, nonces: Nonces<'_>) -> Vec<u8> {
-    token.map(|token| token.prove(side, nonces)).unwrap_or_default()
+    token.map_or_default(|token| token.prove(side, nonces))
 }
 
 async fn next_from(

@@ -6,6 +6,8 @@ use x509_cert::certificate::{CertificateInner, Raw};
 use x509_cert::der::asn1::Any;
 use x509_cert::der::oid::ObjectIdentifier;
 use x509_cert::der::{Decode, Tag, Tagged};
+use x509_cert::ext::pkix::SubjectAltName;
+use x509_cert::ext::pkix::name::GeneralName;
 
 const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
 const ORGANIZATION: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.10");
@@ -18,6 +20,10 @@ pub struct ClientName {
     pub user: String,
     /// Its groups.
     pub groups: Vec<String>,
+    /// Whether it also has a DNS name or an IP address, as that of a server does.
+    pub names_host: bool,
+    /// The beginning of its validity, in seconds since 1970.
+    pub not_before_s: u64,
     not_after_s: u64,
 }
 
@@ -35,8 +41,11 @@ impl ClientName {
             }
         }
         let user = users.pop().filter(|user| users.is_empty() && !user.is_empty())?;
+        let alternatives = certificate.get_extension::<SubjectAltName>().ok().flatten();
+        let names_host = alternatives.is_some_and(|(_, names)| names.0.iter().any(is_host));
+        let not_before_s = certificate.validity().not_before.to_unix_duration().as_secs();
         let not_after_s = certificate.validity().not_after.to_unix_duration().as_secs();
-        Some(Self { user, groups, not_after_s })
+        Some(Self { user, groups, names_host, not_before_s, not_after_s })
     }
 
     /// Whether the certificate is still valid. Connections can last longer.
@@ -44,6 +53,10 @@ impl ClientName {
     pub fn is_valid(&self) -> bool {
         UnixTime::now().as_secs() < self.not_after_s
     }
+}
+
+fn is_host(name: &GeneralName) -> bool {
+    matches!(name, GeneralName::DnsName(_) | GeneralName::IpAddress(_))
 }
 
 fn text(value: &Any) -> Option<String> {

@@ -95,6 +95,8 @@ class AccessControl:
         self.authenticator: Authenticator | None = None
         self.authorizer: Authorizer | None = None
         self.run_tokens = RunTokenHooks()
+        self.revoke_on_etcd_port: Callable[[dict[str, int]], None] | None = None
+        """Gets the revoked certificates. The core authenticates that port's clients by itself."""
 
     async def open(self) -> None:
         """Read whether access control is on, before any request is served.
@@ -110,6 +112,11 @@ class AccessControl:
     def is_required(self) -> bool:
         """Whether access control is on regardless of the stored state."""
         return self._settings.required
+
+    @property
+    def token_ttl_s(self) -> float:
+        """The default lifetime of a user's token; 0 for no limit."""
+        return self._settings.token_ttl.seconds
 
     @property
     def has_issuers(self) -> bool:
@@ -314,6 +321,8 @@ class AccessControl:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(authenticator.run(), name="authentication")
             tasks.create_task(authorizer.run(), name="authorization")
+            if revoke := self.revoke_on_etcd_port:
+                tasks.create_task(authenticator.retired.follow(revoke), name="revocations")
             await wait_at_most(self.wait_until_ready(), _INITIAL_SYNC_S_MAX)
             self._initial_sync_ended.set()
 
@@ -416,6 +425,11 @@ class AlwaysOnGuard:
         """Wait until the tokens and roles are loaded."""
         await self._access.wait_until_ready()
 
+    async def wait_for_written_policies(self) -> None:
+        """Wait, for at most a second, until the stored roles and bindings decide requests."""
+        if (authorizer := self._access.authorizer) is not None:
+            await authorizer.compare()
+
     def authenticate(self, credentials: RequestCredentials) -> User | Awaitable[User]:
         """Return the user of a request; see `Authenticator.authenticate`."""
         return self._access.authenticate(credentials)
@@ -427,6 +441,10 @@ class AlwaysOnGuard:
     def check(self, user: User, action: Attributes) -> None:
         """Raise `Denied`, or `Unauthenticated` for an anonymous user, unless authorized."""
         self._access.check_always(user, action)
+
+    def allows(self, user: User, action: Attributes) -> bool:
+        """Return whether `check` passes."""
+        return self._access.authorizer is None or self._access.authorizer.allows(user, action)
 
     def allows_any_object(self, user: User, permission: Permission) -> bool:
         """Return whether `check` could pass with some namespace and name."""

@@ -20,7 +20,9 @@ from decube.model.labels import validate_labels
 from decube.model.namespace_grants import GRANT_PREFIX, served_namespaces
 from decube.objects.kind import ROOT
 from decube.store.pages import read_all
-from decube.store.types import Delete, DeleteResult, KeyRange, Put, Txn
+from decube.store.row_format import RAW
+from decube.store.table import Table, commit
+from decube.store.types import KeyRange
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -29,19 +31,20 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 RESERVED_LABELS: Final = f"{ROOT}access/executor-labels/".encode()
+_RESERVATIONS: Final = Table(RESERVED_LABELS, RAW, "reserved labels")
 
 
 def reservation_key(key: str, value: str) -> bytes:
     """Return the store key that reserves a label."""
-    return RESERVED_LABELS + f"{key}={value}".encode()
+    return _RESERVATIONS.row(f"{key}={value}").key
 
 
 async def reserve_labels(store: Store, labels: Mapping[str, str]) -> None:
     """Reserve labels, before the token that grants them exists. Raises `Invalid`."""
     validate_granted_labels(labels)
     if labels:
-        puts = tuple(Put(reservation_key(*label), b"{}") for label in labels.items())
-        await store.txn(Txn(success=puts))
+        rows = (_RESERVATIONS.row(f"{key}={value}") for key, value in labels.items())
+        await commit(store, *(row.overwriting(b"{}") for row in rows))
 
 
 async def read_reserved_labels(store: Store) -> dict[str, list[Token]]:
@@ -75,7 +78,7 @@ async def withdraw_namespace(tokens: BearerTokens, store: Store, namespace: str)
         else:
             with suppress(NotFound):
                 await tokens.objects.update("", token.metadata.name, without_grant)
-    await store.txn(Txn(success=(Delete(KeyRange(reservation_key(grant, "true"))),)))
+    await _RESERVATIONS.row(f"{grant}=true").discard(store)
 
 
 async def release_label(store: Store, key: str, value: str) -> bool:
@@ -90,6 +93,4 @@ async def release_label(store: Store, key: str, value: str) -> bool:
             f"tokens still grant the label {key}={value}",
             hint=f"`decube access tokens revoke {ids}` revokes them",
         )
-    deletion = Delete(KeyRange(reservation_key(key, value)))
-    (result,) = (await store.txn(Txn(success=(deletion,)))).results
-    return isinstance(result, DeleteResult) and result.deleted > 0
+    return await _RESERVATIONS.row(f"{key}={value}").discard(store)

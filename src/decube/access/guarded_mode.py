@@ -184,10 +184,6 @@ class GuardedMode:
                 error.details = {**error.details, "accepts": ACCEPTS}
             raise
 
-    async def limits(self, user: User) -> bool:
-        """Return whether a limited route must restrict the user that it has admitted."""
-        return user is ANONYMOUS and not self._control.is_on and await self.is_active()
-
     async def _permitted_user(self, credentials: RequestCredentials, action: Attributes) -> User:
         """Return the user if its roles allow a request, else the anonymous one.
 
@@ -197,7 +193,7 @@ class GuardedMode:
         try:
             user = await self._authenticate_request(credentials)
             self._control.check_always(user, action)
-        except (Unauthenticated, Exhausted, Denied):
+        except Unauthenticated, Exhausted, Denied:
             return ANONYMOUS
         return user
 
@@ -206,7 +202,7 @@ class GuardedMode:
         try:
             async with asyncio.timeout(_READ_S_MAX):
                 return await has_rows(self._store, *_TRUSTED_KEYS, serializable=False)
-        except (TimeoutError, NotLeader):
+        except TimeoutError, NotLeader:
             return False
 
     async def _authenticate_request(self, credentials: RequestCredentials) -> User:

@@ -106,7 +106,7 @@ def _decode_readable(rows: Mapping[bytes, bytes]) -> dict[bytes, _Object]:
             for kind in (ClusterRole, ClusterRoleBinding):
                 msgspec.json.decode(value, type=kind)
             _selectors_of(item := decode_object(value))
-        except (msgspec.DecodeError, UnicodeDecodeError, Invalid):
+        except msgspec.DecodeError, UnicodeDecodeError, Invalid:
             continue
         objects[key] = item
     return objects

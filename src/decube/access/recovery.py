@@ -8,13 +8,15 @@ the restore undoes.
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
+from urllib.parse import unquote
 
 import msgspec
 
+from decube.access.authentication.bearer_tokens.revoked_users import REVOKED_USERS
 from decube.access.authentication.bearer_tokens.types import TOKENS
 from decube.access.executor_labels import RESERVED_LABELS
 from decube.access.narrowing import RBAC, narrow_policies
-from decube.access.retired_machines import RETIRED_MACHINES, decode_generation
+from decube.access.retired_machines import RETIRED_MACHINES, USER_ROW_PREFIX, decode_generation
 from decube.model.access_state import KEY, decode_state
 from decube.model.recovery import decode_object, key_suffix, rows_with_prefix
 from decube.model.reserved_keys import SIGNING_KEYS_PREFIX
@@ -25,7 +27,10 @@ if TYPE_CHECKING:
     from decube.model.recovery import RecoveryPlan, Rollback
 
 _TOKENS: Final = TOKENS.root.encode()
-PREFIXES: Final = (KEY, _TOKENS, SIGNING_KEYS_PREFIX, RBAC, RESERVED_LABELS, RETIRED_MACHINES)
+PREFIXES: Final = (
+    *(KEY, _TOKENS, SIGNING_KEYS_PREFIX, RBAC),
+    *(RESERVED_LABELS, RETIRED_MACHINES, REVOKED_USERS.prefix),
+)
 
 
 def plan_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
@@ -48,6 +53,7 @@ def plan_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
                     )
     writes |= dict.fromkeys(rows_with_prefix(SIGNING_KEYS_PREFIX, restored).keys() - later.keys())
     writes |= rows_with_prefix(RESERVED_LABELS, later)  # a reservation only takes access away
+    writes |= rows_with_prefix(REVOKED_USERS.prefix, later)
     writes |= _later_retirements(restored, later, plan)
     policies = narrow_policies(rows_with_prefix(RBAC, restored), rows_with_prefix(RBAC, later))
     for key, narrowed in policies.items():
@@ -69,8 +75,12 @@ def _later_retirements(
         if decode_generation(value) > decode_generation(restored.get(key, b"0"))
     }
     for key in rows:
-        text = "was retired since, and stays locked out"
-        plan.report("machine", key_suffix(key, RETIRED_MACHINES), "revoked", text)
+        name = key_suffix(key, RETIRED_MACHINES)
+        if name.startswith(USER_ROW_PREFIX):
+            text = "has certificates that were revoked since, and stay so"
+            plan.report("user", unquote(name.removeprefix(USER_ROW_PREFIX)), "revoked", text)
+        else:
+            plan.report("machine", name, "revoked", "was retired since, and stays locked out")
     return rows
 
 

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 _FILE: Final = "revoked-tokens"
 _MACHINES_FILE: Final = "retired-machines"
-_MACHINE: Final = re.compile(rb"([a-z0-9.-]+)=([0-9]{1,19})")
+_MACHINE: Final = re.compile(rb"([\w.:%~-]+)=([0-9]{1,19})")
 _IDS_MAX: Final = 10_000
 _ID: Final = re.compile(rf"[0-9a-f]{{{ID_LENGTH}}}")
 _ROOT: Final = TOKENS.root.encode()

@@ -45,6 +45,15 @@ class User(msgspec.Struct, frozen=True, kw_only=True):
     executor_labels: ExecutorLabels = ()
     # Of a machine's certificate or signed token: see `retired_machines`.
     generation: int = 0
+    # Of a signed token: the id of the bearer token for which it was exchanged.
+    parent: str = ""
+
+    @property
+    def token_of_groups(self) -> str:
+        """The id of the stored token that alone vouches for some of its groups, or ""."""
+        if set(self.groups) <= {AUTHENTICATED}:
+            return ""
+        return self.credential if self.method == "token" else self.parent
 
 
 ANONYMOUS: Final = User(name="system:anonymous", groups=(UNAUTHENTICATED,), method="anonymous")
@@ -81,6 +90,16 @@ def split_service_account_user_name(user: str) -> tuple[str, str] | None:
     namespace, _, name = user.removeprefix(SERVICE_ACCOUNT_PREFIX).partition(":")
     is_account = user.startswith(SERVICE_ACCOUNT_PREFIX) and namespace and name and ":" not in name
     return (namespace, name) if is_account else None
+
+
+def tenant_of(user: str, namespace: str = "") -> str:
+    """Return whose share of a limit a request takes. A team can create any number of accounts.
+
+    `namespace` is the one whose roles permit the request, if the user needs them.
+    """
+    if account := split_service_account_user_name(user):
+        namespace = account[0]
+    return f'the namespace "{namespace}"' if namespace else f'the user "{user}"'
 
 
 def service_account_groups(namespace: str) -> tuple[str, ...]:

@@ -12,8 +12,10 @@ a session gets a function that renews it.
 from __future__ import annotations
 
 import hmac
+from collections import Counter
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from decube.access.users import tenant_of
 from decube.kit.errors import Exhausted, Unauthenticated
 from decube.kit.http.messages import bearer_token
 
@@ -38,7 +40,7 @@ _FAILURES_MAX: Final = 20
 class Credential(NamedTuple):
     """The `Authorization` header of a request, and the identity data of its connection.
 
-    A renewable credential has the user name and groups of its token.
+    `user` is its user. A renewable credential also has the groups of its token.
     """
 
     authorization: bytes
@@ -59,6 +61,14 @@ class _SessionEntry(NamedTuple):
     expires_at_s: float
     renew: Callable[[], Awaitable[Credential]] | None = None
 
+    @property
+    def tenant(self) -> str:
+        return tenant_of(self.credential.user)
+
+
+def _count_by_tenant(entries: Mapping[str, _SessionEntry]) -> Counter[str]:
+    return Counter(entry.tenant for entry in entries.values())
+
 
 class WebSessions:
     """The browser sessions of a server, and the one-time codes that open them."""
@@ -73,7 +83,8 @@ class WebSessions:
     def new_code(self, credential: Credential) -> str:
         """Return a code that opens one session. Raises `Exhausted`."""
         self._drop_expired_entries(self._codes)
-        if len(self._codes) >= _CODES_MAX:
+        held = _count_by_tenant(self._codes)[tenant_of(credential.user)]
+        if held >= _CODES_MAX - len(self._codes):  # Each tenant leaves as many as it has.
             raise Exhausted("too many codes for the web page are open: try again in two minutes")
         secret = int.from_bytes(self._ids.token().encode())
         letters = []
@@ -117,7 +128,9 @@ class WebSessions:
         """Create a session. `renew`, if given, refreshes its credential on each use."""
         self._drop_expired_entries(self._sessions)
         if len(self._sessions) >= _SESSIONS_MAX:
-            self._sessions.pop(next(iter(self._sessions)))
+            ((largest, _),) = _count_by_tenant(self._sessions).most_common(1)
+            entries = self._sessions.items()
+            del self._sessions[next(key for key, entry in entries if entry.tenant == largest)]
         token = _PREFIX + self._ids.token()
         expires_at_s = self._clock.monotonic_s() + SESSION_S_MAX
         self._sessions[token] = _SessionEntry(credential, expires_at_s, renew)

@@ -22,6 +22,7 @@ from decube.kit.crypto.summary import summarize_certificate
 from decube.kit.errors import Conflict, Invalid
 from decube.kit.files import write_private_file
 from decube.kit.net.addresses import Address
+from decube.kit.presence import path_exists
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -58,7 +59,7 @@ async def join_cluster(server: str, token: str, name: str, file: Path, now: date
     Does nothing if `file` has a valid certificate, even if the join token has expired.
     """
     fingerprint = pinned_fingerprint(token)
-    existing = _read_kubeconfig(file) if await asyncio.to_thread(file.exists) else None
+    existing = _read_kubeconfig(file) if await asyncio.to_thread(path_exists, file) else None
     known = {*split_cas(existing.ca), *_read_earlier_cas(file)} if existing else set()
     previous = existing.client if existing and fingerprint in known else None
     if previous and _is_client_certificate_valid(previous, now):
@@ -127,7 +128,7 @@ def _earlier_cas_path(file: Path) -> Path:
 def _read_earlier_cas(file: Path) -> list[str]:
     try:
         return _earlier_cas_path(file).read_text().split()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return []
 
 
@@ -142,7 +143,7 @@ def roll_back_client_certificate(name: str, file: Path, now: datetime) -> bool:
     A renewal while the cluster's clock was far ahead yields a certificate that is not valid yet.
     """
     previous_file = previous_kubeconfig_path(file)
-    if not previous_file.exists():
+    if not path_exists(previous_file):
         return False
     current, previous = _read_kubeconfig(file), _read_kubeconfig(previous_file)
     if previous.ca != current.ca or not _is_client_certificate_valid(previous.client, now):

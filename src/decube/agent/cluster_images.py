@@ -19,8 +19,8 @@ import structlog
 
 from decube.client.http_client import Request as ApiRequest
 from decube.client.kubernetes.errors import TRANSIENT_ERRORS, error_from_response
-from decube.containers.registries.hosts import find_hosts_directory, sync_hosts_files
-from decube.containers.types import RegistryAuth
+from decube.cri.registries.hosts import find_hosts_directory, sync_hosts_files
+from decube.cri.types import RegistryAuth
 from decube.images.references import IMAGES_PATH, REGISTRY, find_references
 from decube.images.types import MANIFEST_MEDIA_TYPE, ImageRecord
 from decube.kit.errors import DecubeError, Denied, Invalid, Unavailable, system_reason
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.containers.client import ContainerRuntime
+    from decube.cri.client import ContainerRuntime
 
 _USER: Final = "agent"
 _CHALLENGE: Final = Response(

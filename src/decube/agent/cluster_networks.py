@@ -17,6 +17,7 @@ from decube.kit.backoff import Backoff
 from decube.kit.errors import DecubeError, NotFound, Unavailable, system_reason
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.files import replace_file
+from decube.kit.presence import path_exists
 from decube.kube.networks import NETWORKS_PATH
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 
@@ -50,7 +51,7 @@ class ClusterNetworkConfigLoader:
     @property
     def has_config_from_api_server(self) -> bool:
         """Whether the CIDRs and domain came from an API server, instead of being the defaults."""
-        return self._is_confirmed or self._file.exists()
+        return self._is_confirmed or path_exists(self._file)
 
     async def fetch_config_with_retry(self, clock: Clock) -> None:
         """Retry until an API server responds, and fetch the cluster's CIDRs and DNS domain."""
@@ -84,7 +85,7 @@ class ClusterNetworkConfigLoader:
             networks = DEFAULT_NETWORKS
         except ValueError as error:
             raise Unavailable(f"the server reports invalid networks: {error}") from error
-        if networks != self.networks or not self._file.exists():
+        if networks != self.networks or not path_exists(self._file):
             content = json.dumps(networks.to_fields()).encode()
             try:
                 await asyncio.to_thread(replace_file, self._file, content)
@@ -99,5 +100,5 @@ def read_saved_network_config(data_directory: Path) -> ClusterNetworks:
     try:
         content = (data_directory / NETWORKS_FILE).read_bytes()
         return ClusterNetworks.from_fields(json.loads(content))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return DEFAULT_NETWORKS

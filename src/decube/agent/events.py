@@ -134,6 +134,11 @@ class NodeEventRecorder:
         if reason == "PortTaken":  # The others are conditions of the node, which have events.
             self.record_node_event(reason, message, is_warning=True)
 
+    def record_namespace_warning(self, name: str, uid: str, reason: str, message: str) -> None:
+        """Record a warning about a namespace, in that namespace."""
+        involved = InvolvedObject("v1", "Namespace", name, name, uid)
+        self._record_event(involved, reason, message, is_warning=True)
+
     def record_node_event(self, reason: str, message: str, *, is_warning: bool = False) -> None:
         """Record an event about the node."""
         self._record_event(self._node, reason, message, is_warning=is_warning)

@@ -1,7 +1,8 @@
 """The eviction manager: fails pods under node pressure, or above their storage limits.
 
 While memory, disk or PIDs are low, the node has a pressure condition that keeps new pods away, and
-pods are evicted one at a time: first those that exceed their requests, then by priority.
+pods are evicted one at a time: first those that exceed their requests, then by priority. If a local
+volume fills the disk, `full_disk/guard.py` stops its pods instead, and the others stay.
 
 The kernel does not enforce `ephemeral-storage` limits, so usage is measured: the logs and writable
 layers of running containers, and the pod's `emptyDir` volumes.
@@ -23,8 +24,9 @@ from decube.agent.pods.termination import PodKillRequest
 from decube.agent.pods.worker import wait_until_pods_stop
 from decube.agent.runtime.cri_config import CONTAINER_NAME_LABEL, POD_UID_LABEL
 from decube.agent.runtime.logs import pod_log_directory
-from decube.containers.cgroup_stats import CgroupReader, CgroupStats
-from decube.containers.cgroups import PodCgroup
+from decube.cri.cgroup_stats import CgroupReader, CgroupStats
+from decube.cri.cgroups import PodCgroup
+from decube.kit.disk_reserve import reclaim_space
 from decube.kit.errors import DecubeError
 from decube.kube.metadata import is_terminating, uid_of
 from decube.kube.nodes import DISK_PRESSURE, MEMORY_PRESSURE, PID_PRESSURE
@@ -42,9 +44,10 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
     from pathlib import Path
 
+    from decube.agent.full_disk.guard import FullDiskGuard
     from decube.agent.pods.context import PodWorkerDependencies
     from decube.agent.pods.manager import PodManager
-    from decube.containers.types import ContainerStats
+    from decube.cri.types import ContainerStats
     from decube.kit.clock import Clock
     from decube.kube.api import Pod
 
@@ -64,6 +67,8 @@ _SIGNALS: Final = {
     "pids": "pid.available",
 }
 _LIMIT_CHECK_INTERVAL_S: Final = 30.0
+_WORTH_EVICTING: Final = 0.1
+"""While a volume fills the disk, only pods that free this part of the threshold are evicted."""
 _CLEANUP_WAIT_S_MAX: Final = 30.0
 _EVICTION: Final = PodKillRequest("Evicted", "", grace_s_max=1.0, is_eviction=True)
 _log = structlog.get_logger("decube.agent")
@@ -83,12 +88,32 @@ class NodePressureTracker:
         self._find_pods_shortages = find_pods_shortages
         self._clock = clock
         self._last_observed_s: dict[str, float] = {}
+        self.full_disk: FullDiskGuard | None = None
+        self.can_purge: Callable[[Path], bool] = lambda _: False
+        """Whether a disk has deleted volumes, which are about to make room."""
+
+    @property
+    def directory(self) -> Path:
+        """The directory whose disk is measured."""
+        return self._directory
 
     def check_eviction_thresholds(self) -> dict[str, Shortage]:
         """Return the first shortage of each condition, such as `DiskPressure`, that has one now."""
-        shortages = reversed(find_shortages(self._directory) + self._find_pods_shortages())
-        conditions = {_CONDITIONS[shortage.resource]: shortage for shortage in shortages}
-        self._last_observed_s |= dict.fromkeys(conditions, self._clock.monotonic_s())
+        shortages = find_shortages(self._directory) + self._find_pods_shortages()
+        if self.full_disk is not None and self.full_disk.holds_volumes:
+            # The cause has been stopped, so the node goes on working with half of its threshold.
+            self._last_observed_s.pop(DISK_PRESSURE, None)
+            shortages = [
+                item
+                for item in shortages
+                if _CONDITIONS[item.resource] != DISK_PRESSURE
+                or 2 * item.available < item.threshold
+            ]
+        conditions = {_CONDITIONS[item.resource]: item for item in reversed(shortages)}
+        lasting = set(conditions)
+        if DISK_PRESSURE in lasting and self.can_purge(self._directory):
+            lasting.remove(DISK_PRESSURE)  # It would keep pods away long after the purge.
+        self._last_observed_s |= dict.fromkeys(lasting, self._clock.monotonic_s())
         return conditions
 
     def node_conditions(self) -> frozenset[str]:
@@ -110,6 +135,8 @@ async def evict_pods_under_node_pressure(
 ) -> None:
     """Evict a pod for each pressure condition every 10 seconds, until cancelled."""
     remove_containers = partial(_remove_containers_of_terminal_pods, node, manager)
+    purge = partial(_purge_dispensable_data, pressure)
+    steps = (remove_images, remove_containers, remove_images, purge)
     while True:
         await node.clock.sleep(_PRESSURE_CHECK_INTERVAL_S)
         for condition in (MEMORY_PRESSURE, DISK_PRESSURE, PID_PRESSURE):
@@ -119,7 +146,7 @@ async def evict_pods_under_node_pressure(
             node.events.record_node_event("EvictionThresholdMet", message, is_warning=True)
             is_disk = condition == DISK_PRESSURE
             # Like `reclaimNodeLevelResources`. Removed containers leave more images unused.
-            for reclaim in (remove_images, remove_containers, remove_images) if is_disk else ():
+            for reclaim in steps if is_disk else ():
                 if condition not in pressure.check_eviction_thresholds():
                     break
                 try:
@@ -128,9 +155,17 @@ async def evict_pods_under_node_pressure(
                     _log.warning("cannot reclaim disk space", error=error.message)
             try:
                 if shortage := pressure.check_eviction_thresholds().get(condition):
-                    await _evict_pod_to_relieve_pressure(node, shortage, manager)
+                    full_disk = pressure.full_disk if is_disk else None
+                    await _evict_pod_to_relieve_pressure(node, shortage, manager, full_disk)
             except DecubeError as error:
                 _log.warning("cannot evict a pod", condition=condition, error=error.message)
+
+
+async def _purge_dispensable_data(pressure: NodePressureTracker) -> None:
+    """Purge deleted volumes, the oldest first, until the disk has enough space."""
+    while DISK_PRESSURE in pressure.check_eviction_thresholds():
+        if not await reclaim_space(pressure.directory):
+            return
 
 
 async def _remove_containers_of_terminal_pods(
@@ -153,7 +188,10 @@ async def _remove_containers_of_terminal_pods(
 
 
 async def _evict_pod_to_relieve_pressure(
-    node: PodWorkerDependencies, shortage: Shortage, manager: PodManager
+    node: PodWorkerDependencies,
+    shortage: Shortage,
+    manager: PodManager,
+    full_disk: FullDiskGuard | None = None,
 ) -> None:
     """Evict the first pod in eviction order for a starved resource."""
     # A stopped pod has nothing more to free, but keeps its phase while the API server is down.
@@ -164,8 +202,15 @@ async def _evict_pod_to_relieve_pressure(
     }
     pods = [pod for pod in manager.list_non_static_pods() if uid_of(pod) in workers]
     resource = shortage.resource
-    pod = first_pod_to_evict(pods, await _measure_usage_by_pod(node, pods, resource), resource)
-    if pod is not None:
+    used = await _measure_usage_by_pod(node, pods, resource)
+    if full_disk is not None:
+        used_min = shortage.threshold * _WORTH_EVICTING
+        large = [pod for pod in pods if used.get(uid_of(pod), 0) >= used_min]
+        await full_disk.stop_growing_volumes(has_alternative=bool(large))
+        if full_disk.holds_volumes:
+            # A shortage that is over with the hold must not cost a pod.
+            pods = large if 2 * shortage.available < shortage.threshold else []
+    if (pod := first_pod_to_evict(pods, used, resource)) is not None:
         message = _shortage_message(shortage)
         manager.kill_pod(pod, _EVICTION._replace(message=message, is_disruption=True))
         node.metrics.increment_counter("evictions", eviction_signal=_SIGNALS[resource])

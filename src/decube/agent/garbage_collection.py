@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.agent.events import NodeEventRecorder
-    from decube.containers.client import ContainerRuntime
-    from decube.containers.types import Image
+    from decube.cri.client import ContainerRuntime
+    from decube.cri.types import Image
     from decube.kit.clock import Clock
     from decube.kube.api import ContainerImage
 
@@ -62,6 +62,12 @@ class ImageAndLogGarbageCollector:
         self._detected_at_s = -math.inf
         self._first_detected_s: dict[str, float] = {}
         self._last_used_s: dict[str, float] = {}
+        self._prefetched_ids: set[str] = set()
+
+    def report_image(self, image_id: str) -> None:
+        """List a prefetched image in `status_images` soon, however small it is."""
+        self._prefetched_ids.add(image_id)
+        self._detected_at_s = self._status_at_s = -math.inf
 
     async def run(self) -> None:
         """Rotate logs, and remove images if their filesystem is too full, until cancelled."""
@@ -133,7 +139,10 @@ class ImageAndLogGarbageCollector:
         for image in unused:
             if bytes_to_free <= 0:
                 break
-            if not is_urgent and self._detected_at_s - detected_s[image.id] < _IMAGE_AGE_S_MIN:
+            if (
+                not is_urgent
+                and self._clock.monotonic_s() - detected_s[image.id] < _IMAGE_AGE_S_MIN
+            ):
                 continue
             name = (*image.names, image.id)[0]
             _log.info("removing an unused image", image=name)
@@ -155,18 +164,24 @@ class ImageAndLogGarbageCollector:
             if protected := await self._runtime.images.find(name):
                 in_use.add(protected.id)
         now_s = self._detected_at_s = self._clock.monotonic_s()
-        if now_s - self._status_at_s >= _STATUS_INTERVAL_S_MIN:
-            self.status_images, self._status_at_s = _largest_images_for_status(images), now_s
         ids = {image.id for image in images}
+        self._prefetched_ids &= ids
+        if now_s - self._status_at_s >= _STATUS_INTERVAL_S_MIN:
+            self.status_images = _images_for_status(images, in_use | self._prefetched_ids)
+            self._status_at_s = now_s
         used_s = self._last_used_s | dict.fromkeys(in_use, now_s)
         self._first_detected_s = {id_: self._first_detected_s.get(id_, now_s) for id_ in ids}
         self._last_used_s = {id_: used_s[id_] for id_ in ids & used_s.keys()}
         return [image for image in images if image.id not in in_use and not image.is_pinned]
 
 
-def _largest_images_for_status(images: list[Image]) -> list[ContainerImage]:
-    """Return `status.images` in a stable order, with digests before tags like the kubelet."""
-    largest = sorted(images, key=lambda image: (-image.size_bytes, image.id))[:_STATUS_IMAGES_MAX]
+def _images_for_status(images: list[Image], needed_ids: set[str]) -> list[ContainerImage]:
+    """Return `status.images` in a stable order, with digests before tags like the kubelet.
+
+    The kubelet lists only the largest. The leader must also find those that applications need.
+    """
+    ordered = sorted(images, key=lambda image: (-image.size_bytes, image.id))
+    needed = [image for image in ordered[_STATUS_IMAGES_MAX:] if image.id in needed_ids]
     return [
         {
             "names": sorted(image.names, key=lambda name: ("@" not in name, name))[
@@ -174,7 +189,7 @@ def _largest_images_for_status(images: list[Image]) -> list[ContainerImage]:
             ],
             "sizeBytes": image.size_bytes,
         }
-        for image in largest
+        for image in (*ordered[:_STATUS_IMAGES_MAX], *needed[:_STATUS_IMAGES_MAX])
     ]
 
 

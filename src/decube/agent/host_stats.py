@@ -11,7 +11,8 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.containers.cgroup_stats import TICK_NS
+from decube.cri.cgroup_stats import TICK_NS
+from decube.kit.disk_reserve import read_disk
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -19,13 +20,8 @@ if TYPE_CHECKING:
 AVAILABLE_MEMORY_BYTES_MIN: Final = 100 * 2**20
 """The memory that evictions keep free, and that is not allocatable to pods."""
 _GIB: Final = 2**30
-_EVICTION_THRESHOLD, _GC_START_THRESHOLD, _GC_STOP_THRESHOLD = (
-    (0.10, 10 * _GIB),
-    (0.15, 15 * _GIB),
-    (0.20, 20 * _GIB),
-)
-"""The free space below which pods are evicted, image GC starts, and image GC stops."""
-_FREE_INODES_FRACTION_MIN: Final = 0.05
+_GC_START_THRESHOLD, _GC_STOP_THRESHOLD = (0.15, 15 * _GIB), (0.20, 20 * _GIB)
+"""The free space below which image GC starts and stops."""
 _FREE_PIDS_FRACTION_MIN: Final = 0.05
 _BLOCK_BYTES: Final = 512
 _HUGE_PAGES: Final = Path("/sys/kernel/mm/hugepages")
@@ -51,11 +47,11 @@ def find_shortages(directory: Path) -> list[Shortage]:
 
 
 def _disk_shortages(directory: Path) -> list[Shortage]:
-    disk = os.statvfs(directory)
-    bytes_min = _free_space_threshold_bytes(disk, _EVICTION_THRESHOLD)
+    disk = read_disk(directory)
+    threshold = disk.eviction_threshold
     candidates = (
-        Shortage("inodes", round(_FREE_INODES_FRACTION_MIN * disk.f_files), disk.f_favail),
-        Shortage("ephemeral-storage", bytes_min, _free_disk_bytes(disk)),
+        Shortage("inodes", threshold.inodes, disk.free.inodes),
+        Shortage("ephemeral-storage", threshold.size_bytes, disk.free.size_bytes),
     )
     return [item for item in candidates if item.available < item.threshold]
 
@@ -67,13 +63,13 @@ def has_disk_pressure(directory: Path) -> bool:
 
 def allocatable_disk_bytes(directory: Path) -> int:
     """Return the size of a filesystem, less the free space below which pods are evicted."""
-    disk = os.statvfs(directory)
-    return disk.f_blocks * disk.f_frsize - _free_space_threshold_bytes(disk, _EVICTION_THRESHOLD)
+    disk = read_disk(directory)
+    return disk.total.size_bytes - disk.eviction_threshold.size_bytes
 
 
 def has_inode_pressure(directory: Path) -> bool:
     """Return whether a filesystem is below the eviction threshold for inodes."""
-    shortages = _disk_shortages(directory if directory.exists() else Path("/"))
+    shortages = _disk_shortages(directory)
     return any(item.resource == "inodes" for item in shortages)
 
 
@@ -86,6 +82,12 @@ def image_gc_bytes_to_free(directory: Path) -> int:
         if free < _free_space_threshold_bytes(disk, _GC_START_THRESHOLD)
         else 0
     )
+
+
+def bytes_before_image_gc(directory: Path) -> int:
+    """Return how much may be written to a filesystem that image GC would not free again."""
+    disk = os.statvfs(directory if directory.exists() else "/")
+    return _free_disk_bytes(disk) - _free_space_threshold_bytes(disk, _GC_STOP_THRESHOLD)
 
 
 def disk_usage_bytes(*directories: Path) -> int:

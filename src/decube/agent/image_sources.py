@@ -15,8 +15,8 @@ import msgspec
 import structlog
 
 from decube.agent.node_state.problems import IMAGES_DEGRADED, NodeProblemType
-from decube.containers.image_import import import_archive
-from decube.containers.registries.puller import ImagePuller
+from decube.cri.image_import import import_archive
+from decube.cri.registries.puller import ImagePuller
 from decube.kit.errors import DecubeError, Invalid, system_reason
 from decube.kit.files import FileSignature, file_signature, replace_file
 from decube.kit.tasks import wait_at_most
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from decube.agent.node_state.problems import NodeProblemTracker
     from decube.agent.options import AgentOptions
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.containers.client import ContainerRuntime
+    from decube.cri.client import ContainerRuntime
     from decube.kit.clock import Clock
 
 _ARCHIVE_SUFFIXES: Final = (".tar", ".tgz", ".tar.gz", ".tar.bz2", ".tar.xz", ".tar.zst", ".tzst")
@@ -164,7 +164,7 @@ class ImageRegistryAndArchiveManager:
 
     async def _import_image_archive(self, file: Path) -> None:
         """Import an image archive, unless the runtime has its images. Raises `DecubeError`."""
-        from decube.containers import image_archives  # noqa: PLC0415 - most nodes have none
+        from decube.cri import image_archives  # noqa: PLC0415 - most nodes have none
 
         key, signature = self._directory.name_of(file), file_signature(file)
         known = self._imports.get(key)

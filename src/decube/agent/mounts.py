@@ -16,11 +16,16 @@ from decube.kit.process.libc import LIBC, check_libc_result
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+_MS_RDONLY: Final = 0x1
 _MS_BIND, _MS_REC, _MS_PRIVATE, _MS_SHARED = 0x1000, 0x4000, 0x40000, 0x100000
 _MNT_DETACH: Final = 2
 """A lazy unmount, which succeeds even while files are open."""
 _UMOUNT_NOFOLLOW: Final = 8
+_MOUNT_ROOT_FIELD: Final = 3
 _MOUNT_POINT_FIELD: Final = 4
+_NETWORK_FILESYSTEMS: Final = (
+    "nfs", "cifs", "smb", "ceph", "fuse.", "9p", "virtiofs", "lustre", "gfs2", "ocfs2",
+)  # fmt: skip
 _ESCAPE: Final = re.compile(rb"\\([0-7]{3})")
 
 
@@ -39,6 +44,14 @@ def mount_hugetlbfs(target: Path, page_bytes: int, *, mode: int) -> None:
     """Mount a filesystem whose files are huge pages of one size. Raises `OSError`."""
     options = b"mode=%o,pagesize=%d" % (mode, page_bytes)
     _call_mount_syscall(b"nodev", target, b"hugetlbfs", options=options)
+
+
+def mount_device(
+    device: Path, target: Path, filesystem: str, options: str, *, is_read_only: bool
+) -> None:
+    """Mount the filesystem of a block device. Raises `OSError`."""
+    source, flags = os.fsencode(device), _MS_RDONLY if is_read_only else 0
+    _call_mount_syscall(source, target, filesystem.encode(), flags=flags, options=options.encode())
 
 
 def bind_mount_file_descriptor(descriptor: int, target: Path, *, is_private: bool) -> None:
@@ -99,6 +112,19 @@ def mount_points_below(directory: Path) -> list[Path]:
     return sorted((Path(os.fsdecode(name)) for name in names), reverse=True)
 
 
+def mounted_directory_names() -> set[str]:
+    """Return the names in the source paths of all bind mounts, also of those in containers."""
+    names: set[bytes] = set()
+    seen = set()
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):  # It has ended.
+            if (namespace := (process / "ns" / "mnt").readlink()) not in seen:
+                for line in (process / "mountinfo").read_bytes().splitlines():
+                    names.update(line.split(b" ")[_MOUNT_ROOT_FIELD].split(b"/"))
+                seen.add(namespace)
+    return set(map(os.fsdecode, names))
+
+
 def is_selinux_enabled() -> bool:
     """Return whether SELinux is enabled, in enforcing or permissive mode."""
     return Path("/sys/fs/selinux/enforce").exists()
@@ -109,6 +135,17 @@ def supports_selinux_labels(path: Path) -> bool:
     return is_selinux_enabled() and b"seclabel" in re.split(
         b"[ ,]", _mountinfo_fields_for_path(path.resolve())
     )
+
+
+def is_on_network_storage(path: Path) -> bool:
+    """Return whether a path's filesystem keeps its files on other machines, as NFS does."""
+    return filesystem_type(path).startswith(_NETWORK_FILESYSTEMS)
+
+
+def filesystem_type(path: Path) -> str:
+    """Return the type of a path's filesystem, such as `ext4`."""
+    fields = _mountinfo_fields_for_path(path.resolve())
+    return os.fsdecode(fields.partition(b" - ")[2].split(b" ")[0])
 
 
 def _has_shared_propagation(target: Path) -> bool:

@@ -304,5 +304,5 @@ def _filter_by_ip_family(addresses: Iterable[str], family: str) -> list[str]:
 def _read_saved_node_ip_interfaces(file: Path) -> dict[str, str]:
     try:
         return {str(ip): str(name) for ip, name in json.loads(file.read_bytes()).items()}
-    except (OSError, ValueError, AttributeError):
+    except OSError, ValueError, AttributeError:
         return {}

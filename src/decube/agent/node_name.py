@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 from typing import TYPE_CHECKING, Final
 
 from decube.client.kubernetes.kubeconfig import read_client_certificate
@@ -10,18 +9,13 @@ from decube.kit.crypto.summary import summarize_certificate
 from decube.kit.errors import Conflict, Invalid
 from decube.kit.files import replace_file
 from decube.kit.process.directory_lock import unwritable_directory_error
-from decube.kube.node_users import NODE_USER_PREFIX
+from decube.kube.node_users import NODE_USER_PREFIX, default_node_name
 
 if TYPE_CHECKING:
     from pathlib import Path
 
 NODE_NAME_FILE: Final = "node-name"
 """The name of the file in the agent's data directory."""
-
-
-def default_node_name() -> str:
-    """Return the hostname as a valid node name."""
-    return socket.gethostname().lower().replace("_", "-")
 
 
 def determine_node_name(kubeconfig: Path, data_directory: Path) -> str:
@@ -54,7 +48,7 @@ def save_node_name(data_directory: Path, name: str) -> None:
 def _read_saved_node_name(data_directory: Path) -> str:
     try:
         return (data_directory / NODE_NAME_FILE).read_text().strip()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
 
 
@@ -62,6 +56,6 @@ def _node_name_from_certificate(kubeconfig: Path) -> str:
     """Return the node that a kubeconfig's certificate is for, "" for other credentials."""
     try:
         user = summarize_certificate(read_client_certificate(kubeconfig)[0]).common_name
-    except (Invalid, ValueError):  # Loading the kubeconfig reports it.
+    except Invalid, ValueError:  # Loading the kubeconfig reports it.
         return ""
     return user.removeprefix(NODE_USER_PREFIX) if user.startswith(NODE_USER_PREFIX) else ""

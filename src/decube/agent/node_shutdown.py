@@ -6,7 +6,8 @@ stop last, because the others may need them, as with a CSI driver.
 
 A pod with a controller fails, so that it is replaced at once. Unlike with the kubelet, other pods
 start again after the boot if their `restartPolicy` allows it, because nothing would replace them.
-So do the pods of services with an `emptyDir` on disk, whose files a replacement would not have.
+So do the pods of services with an `emptyDir` on disk, whose files a replacement would not have,
+and pods that restart in place, unless a replacement could serve on another node meanwhile.
 """
 
 from __future__ import annotations
@@ -23,10 +24,13 @@ from decube.kit.errors import Unavailable, system_reason
 from decube.kit.files import replace_file
 from decube.kit.net.dbus import BusInterface, SystemBus, system_bus_path
 from decube.kit.tasks import run_all, wait_at_most
+from decube.kube.docker.pods import restarts_in_place
 from decube.kube.metadata import controller_of
 from decube.kube.pods import disk_backed_empty_dir_names, has_critical_priority
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from decube.agent.events import NodeEventRecorder
     from decube.agent.node_status import NodeStatusUpdater
     from decube.agent.pods.manager import PodManager
@@ -46,6 +50,7 @@ _REPORT_S: Final = 3.0
 """The time for unmounting volumes and writing statuses, after a group's grace period."""
 _RELOAD_ATTEMPTS: Final = 10
 _RELOAD_INTERVAL_S: Final = 0.5
+_SWITCHOVER_S_MAX: Final = 15.0
 _RETRY_S: Final = 30.0
 _TERMINATED: Final = PodKillRequest(
     "Terminated", "Pod was terminated in response to imminent node shutdown.", is_disruption=True
@@ -61,12 +66,16 @@ class NodeShutdownManager:
         node_status: NodeStatusUpdater,
         events: NodeEventRecorder,
         grace_period_s: float,
+        has_ready_peers: Callable[[], bool],
     ) -> None:
+        self._has_ready_peers = has_ready_peers
         self._pods = pods
         self._node_status = node_status
         self._events = events
         self._grace_period_s = grace_period_s
         self._last_warning = ""
+        self.has_replicated_volumes: Callable[[], bool] = lambda: False
+        """Whether claims with a copy elsewhere still use volumes of this node."""
 
     async def run(self) -> None:
         """Handle shutdowns until cancelled. It does nothing on a machine without D-Bus."""
@@ -121,6 +130,7 @@ class NodeShutdownManager:
     async def _stop_pods(self, grace_period_s: float) -> None:
         """Stop the ordinary pods, and then the critical ones."""
         self._set_shutting_down(is_shutting_down=True)
+        deadline_s = asyncio.get_running_loop().time() + grace_period_s + _REPORT_S
         self._events.record_node_event("Shutdown", "Shutdown manager detected shutdown event")
         workers = [worker for worker in self._pods.list_pod_workers() if worker.is_active]
         critical = list(filter(_is_critical_pod, workers))
@@ -129,12 +139,19 @@ class NodeShutdownManager:
         for group, grace_s in ((ordinary, grace_period_s - critical_s), (critical, critical_s)):
             for worker in group:
                 is_temporary = should_restart_pod_after_reboot(
-                    worker.pod, is_static=worker.is_static
+                    worker.pod, is_static=worker.is_static, is_last_node=not self._has_ready_peers()
                 )
                 worker.kill(_TERMINATED._replace(grace_s_max=grace_s, is_temporary=is_temporary))
             reports = run_all(*(worker.has_reported_stop.wait() for worker in group))
             await wait_at_most(reports, grace_s + _REPORT_S)
         await wait_at_most(self._node_status.wait_until_reported_not_ready(), _REPORT_S)
+        left_s = deadline_s - asyncio.get_running_loop().time()
+        await wait_at_most(self._wait_for_switchovers(), min(left_s, _SWITCHOVER_S_MAX))
+
+    async def _wait_for_switchovers(self) -> None:
+        """Let the leader fetch the last writes, which a failover would lose."""
+        while self.has_replicated_volumes():  # noqa: ASYNC110 - no event
+            await asyncio.sleep(_RELOAD_INTERVAL_S)
 
     def _handle_cancelled_shutdown(self) -> None:
         """Restart the pods that were only stopped temporarily, after a shutdown was cancelled."""
@@ -170,10 +187,16 @@ def _is_critical_pod(worker: PodWorker) -> bool:
     return worker.is_static or has_critical_priority(worker.pod)
 
 
-def should_restart_pod_after_reboot(pod: Pod, *, is_static: bool) -> bool:
+def should_restart_pod_after_reboot(pod: Pod, *, is_static: bool, is_last_node: bool) -> bool:
     """Return whether a pod restarts after a reboot, instead of failing at node shutdown."""
     policy = pod["spec"].get("restartPolicy", "Always")
     if is_static or controller_of(pod) is None:
         return policy != "Never"
     # Not the pod of a Job: if it exits with 0 on SIGTERM, it would count as completed.
-    return policy == "Always" and bool(disk_backed_empty_dir_names(pod))
+    if policy != "Always":
+        return False
+    volumes = pod["spec"].get("volumes", ())
+    has_claims = any("persistentVolumeClaim" in volume for volume in volumes)
+    if restarts_in_place(pod) and (is_last_node or has_claims):
+        return True
+    return bool(disk_backed_empty_dir_names(pod))

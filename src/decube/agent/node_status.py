@@ -14,23 +14,27 @@ from decube.agent.runtime.node_features import read_runtime_handlers_and_feature
 from decube.kit.errors import AlreadyExists, Conflict, DecubeError, NotFound
 from decube.kit.tasks import run_all, wait_at_most
 from decube.kube.conditions import find_condition, is_condition_true
+from decube.kube.fencing.marks import FENCING_AGENT, FENCING_LABEL
 from decube.kube.kinds import NODES
+from decube.kube.lost_nodes.verdict import is_lost
 from decube.kube.metadata import Object, annotations_of, labels_of
-from decube.kube.nodes import LABEL_ARCH, LABEL_OS, node_owner_reference
+from decube.kube.networks import ISOLATES_PODS
+from decube.kube.nodes import LABEL_ARCH, LABEL_OS, SHUTTING_DOWN, node_owner_reference
 from decube.kube.quantities import canonical_quantity
 from decube.kube.resource_lists import is_native_resource
 from decube.kube.version import parse_decube_agent_version
+from decube.kube.volume_kinds import KNOWS_DISK_IMAGES
 from decube.kube.volumes import SUPPORTS_LOCAL_VOLUMES
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Collection, Mapping
 
     from decube.agent.devices.types import DeviceCounts
     from decube.agent.events import NodeEventRecorder
     from decube.agent.node_state.problems import NodeProblemTracker, NodeProblemType
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.informer import SharedInformer
-    from decube.containers.client import ContainerRuntime
+    from decube.cri.client import ContainerRuntime
     from decube.kit.clock import Clock
     from decube.kube.api import ContainerImage, Node, NodeAddress, NodeCondition, NodeStatus
 
@@ -93,11 +97,15 @@ class NodeStatusUpdater:
         """Create the Node, or update the status of an existing one. Raises `DecubeError`."""
         host = self._host
         status = self._build_node_status(await self._not_ready_reasons())
+        isolates = "true" if self._problems.owns_network else "false"
+        annotations = {SUPPORTS_LOCAL_VOLUMES: "local", ISOLATES_PODS: isolates}
+        annotations[KNOWS_DISK_IMAGES] = "true"
+        annotations[FENCING_AGENT] = status["nodeInfo"]["kubeletVersion"]
         node: Node = {
             "metadata": {
                 "name": host.name,
                 "labels": host.labels(),
-                "annotations": {SUPPORTS_LOCAL_VOLUMES: "local"},
+                "annotations": annotations,
             },
             "spec": {},
             "status": status,
@@ -111,7 +119,8 @@ class NodeStatusUpdater:
             self._events.record_node_event("Starting", "Starting kubelet.")
         if existing is not None:
             # Like the kubelet's `reconcileDefaultLabels`: the machine may have been replaced.
-            if not host.labels().items() <= labels_of(existing).items():
+            is_outdated = not annotations.items() <= annotations_of(existing).items()
+            if is_outdated or not host.labels().items() <= labels_of(existing).items():
                 await self._api.patch(NODES, "", host.name, {"metadata": node["metadata"]})
             boot_id = status["nodeInfo"]["bootID"]
             old_boot_id = existing.get("status", {}).get("nodeInfo", {}).get("bootID")
@@ -139,11 +148,11 @@ class NodeStatusUpdater:
         )
 
     async def _watch_own_node(self) -> None:
-        """React when the Node is deleted or cordoned, or its extended resources change."""
+        """React when the Node is deleted, cordoned or lost, or its extended resources change."""
         async for _ in self._nodes.changes():
             if not (node := self._cached_node()):
                 self._is_registered = False
-            if not node or self._has_outdated_extended_resources(node):
+            if not node or is_lost(node) or self._has_outdated_extended_resources(node):
                 self._problems.changed.set()
             if node and node.get("spec", {}).get("unschedulable", False) != self._is_unschedulable:
                 self._is_unschedulable = not self._is_unschedulable
@@ -202,6 +211,11 @@ class NodeStatusUpdater:
                 _log.warning("this node has a problem", reason=problem.reason, error=message)
         self._logged = dict(self._problems.messages)
 
+    async def report_silent_peers(self, names: Collection[str]) -> None:
+        """Write them into the Lease, also while a heartbeat hangs. Raises `DecubeError`."""
+        self._heartbeat.silent_peers = names
+        await self._renew_lease()
+
     async def _renew_lease(self) -> None:
         # The garbage collector deletes the Lease with its Node.
         owners = [node_owner_reference(node)] if (node := self._cached_node()) else []
@@ -241,7 +255,7 @@ class NodeStatusUpdater:
 
         This is the last step of a heartbeat, because an admission policy may deny it.
         """
-        labels = {key: self._host.labels()[key] for key in (LABEL_OS, LABEL_ARCH)}
+        labels = {key: self._host.labels()[key] for key in (LABEL_OS, LABEL_ARCH, FENCING_LABEL)}
         if (node := self._cached_node()) and not labels.items() <= labels_of(node).items():
             await self._api.patch(NODES, "", self._host.name, {"metadata": {"labels": labels}})
 
@@ -305,7 +319,7 @@ class NodeStatusUpdater:
     async def _not_ready_reasons(self) -> list[str]:
         """Return a message for each reason why the node is `NotReady`; none if it is ready."""
         if self._is_shutting_down:
-            return ["node is shutting down"]
+            return [SHUTTING_DOWN]
         try:
             async with asyncio.timeout(_RUNTIME_STATUS_S_MAX):
                 failed = await self._runtime.failed_conditions()

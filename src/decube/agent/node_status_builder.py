@@ -18,6 +18,7 @@ from decube.agent.host_stats import (
 from decube.agent.options import PODS_MAX_DEFAULT, SystemReserved
 from decube.kit.architecture import cpu_architecture
 from decube.kit.version import product_version
+from decube.kube.fencing.marks import FENCING_LABEL
 from decube.kube.nodes import KUBELET_PORT, pressure_conditions, well_known_node_labels
 from decube.kube.quantities import Quantity, canonical_quantity
 from decube.kube.resource_lists import HUGE_PAGES_PREFIX
@@ -52,8 +53,8 @@ class NodeStatusBuilder(NamedTuple):
         return read_host_memory_usage().total_bytes
 
     def labels(self) -> dict[str, str]:
-        """Return the well-known labels that the kubelet sets."""
-        return well_known_node_labels(self.name, cpu_architecture())
+        """Return the well-known labels that the kubelet sets, and the one for singletons."""
+        return well_known_node_labels(self.name, cpu_architecture()) | {FENCING_LABEL: "true"}
 
     def capacity(self) -> dict[str, str]:
         """Return `status.capacity`."""

@@ -19,15 +19,15 @@ from decube.agent.cluster_networks import read_saved_network_config
 from decube.agent.connectivity.checks import run_connectivity_checks
 from decube.agent.network.cni_config import CniPaths
 from decube.agent.options import DATA_DIRECTORY
-from decube.containers.client import ContainerRuntime
-from decube.containers.containerd_config import (
+from decube.cri.client import ContainerRuntime
+from decube.cri.containerd_config import (
     CNI_PLUGIN_DIRECTORIES,
     can_lower_oom_score,
     parse_version,
 )
-from decube.containers.containerd_paths import locate_containerd
-from decube.containers.managed_containerd import INSTALLED_UNIT, ManagedContainerd
-from decube.containers.types import CNI_CONFIG_DIRECTORY, SandboxConfig
+from decube.cri.containerd_paths import locate_containerd
+from decube.cri.managed_containerd import INSTALLED_UNIT, ManagedContainerd
+from decube.cri.types import CNI_CONFIG_DIRECTORY, SandboxConfig
 from decube.kit.errors import DecubeError, Unavailable, Unimplemented
 
 if TYPE_CHECKING:

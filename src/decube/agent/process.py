@@ -31,8 +31,8 @@ from decube.agent.pods.static_pods import StaticPodManifestReader
 from decube.agent.wiring.components import AgentComponents
 from decube.agent.wiring.tasks import background_tasks
 from decube.client.kubernetes.client import KubernetesClient
-from decube.containers.client import ContainerRuntime
-from decube.containers.managed_containerd import ManagedContainerd
+from decube.cri.client import ContainerRuntime
+from decube.cri.managed_containerd import ManagedContainerd
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Invalid, Unauthenticated, Unavailable
 from decube.kit.exit_codes import StartFailure

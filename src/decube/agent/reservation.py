@@ -22,7 +22,7 @@ from decube.agent.host_stats import (
 from decube.agent.node_state.admission import pod_requests_with_pod_count
 from decube.agent.node_state.problems import RESERVATION_DEGRADED, NodeProblemType
 from decube.agent.options import SystemReserved
-from decube.containers.pods_cgroup import PodsCgroup, PodsLimits, PodsMemory
+from decube.cri.pods_cgroup import PodsCgroup, PodsLimits, PodsMemory
 from decube.kit.errors import DecubeError, Invalid
 from decube.kube.quantities import parse_quantity
 from decube.kube.resource_lists import MEMORY
@@ -31,8 +31,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from decube.agent.node_state.problems import NodeProblemTracker
-    from decube.containers.cgroups import CgroupDriver
-    from decube.containers.client import ContainerRuntime
+    from decube.cri.cgroups import CgroupDriver
+    from decube.cri.client import ContainerRuntime
     from decube.kit.clock import Clock
     from decube.kube.api import Pod
 

@@ -14,7 +14,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.agent.bootstrap import previous_kubeconfig_path
 from decube.agent.cluster_networks import NETWORKS_FILE, read_saved_network_config
 from decube.agent.devices.types import NODE_FILE as DEVICES_FILE
+from decube.agent.disk_images.store import DiskImageStore
 from decube.agent.dns.journal import ZONE_FILE
+from decube.agent.full_disk.guard import HELD_VOLUMES_FILE
 from decube.agent.monitoring.outbox import OUTBOX_DIRECTORY
 from decube.agent.network.cleanup import remove_pod_network_from_host
 from decube.agent.network.cni_choice import forget_cni_choice
@@ -28,16 +30,16 @@ from decube.agent.runtime.logs import pod_log_directory, remove_dangling_log_sym
 from decube.agent.service_proxy.nft import remove_service_proxy_rules
 from decube.agent.service_proxy.saved_rules import RULES_DIRECTORY
 from decube.agent.volumes.pod_directories import list_pod_directories, remove_pod_directory
-from decube.containers.cgroups import PodCgroup
-from decube.containers.client import ContainerRuntime
-from decube.containers.managed_containerd import ManagedContainerd
-from decube.containers.pods_cgroup import remove_pods_limits
+from decube.cri.cgroups import PodCgroup
+from decube.cri.client import ContainerRuntime
+from decube.cri.managed_containerd import ManagedContainerd
+from decube.cri.pods_cgroup import remove_pods_limits
 from decube.kit.errors import DecubeError, Unavailable, system_reason
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.containers.types import ContainerInstance
+    from decube.cri.types import ContainerInstance
 
 _GRACE_S_MAX: Final = 30.0
 """As long as ordinary pods have when their machine shuts down."""
@@ -79,11 +81,7 @@ async def reset_node(paths: NodeResetPaths) -> None:
             await containerd.stop()
         except Unavailable as error:
             errors.append(error.message)
-    for directory in list_pod_directories(paths.data):
-        try:
-            remove_pod_directory(directory)
-        except OSError as error:
-            errors.append(f"{error.filename}: {system_reason(error)}")
+    errors += _unmount_volumes(paths.data)
     for name in (IPAM_DIRECTORY, RULES_DIRECTORY, OUTBOX_DIRECTORY):
         shutil.rmtree(paths.data / name, ignore_errors=True)
     previous_kubeconfig_path(paths.data / "kubeconfig").unlink(missing_ok=True)
@@ -95,6 +93,7 @@ async def reset_node(paths: NodeResetPaths) -> None:
         ZONE_FILE,
         DEVICES_FILE,
         RESERVED_ADDRESSES_FILE,
+        HELD_VOLUMES_FILE,
     ):
         (paths.data / name).unlink(missing_ok=True)
     if errors:
@@ -127,6 +126,21 @@ async def remove_pods(paths: NodeResetPaths) -> None:
         remove_dangling_log_symlinks(paths.logs)
     finally:
         await runtime.close()
+
+
+def _unmount_volumes(data: Path) -> list[str]:
+    """Remove the directories of pods, and unmount the disk images. Return the errors."""
+    errors = []
+    for directory in list_pod_directories(data):
+        try:
+            remove_pod_directory(directory)
+        except OSError as error:
+            errors.append(error)
+    try:
+        DiskImageStore(data).unmount_all()
+    except OSError as error:
+        errors.append(error)
+    return [f"{error.filename}: {system_reason(error)}" for error in errors]
 
 
 async def _stop_containers(paths: NodeResetPaths) -> None:

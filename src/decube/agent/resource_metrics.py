@@ -21,7 +21,7 @@ from decube.agent.runtime.cri_config import (
     POD_NAMESPACE_LABEL,
     POD_UID_LABEL,
 )
-from decube.containers.cgroup_stats import CgroupUsage, find_container_cgroup
+from decube.cri.cgroup_stats import CgroupUsage, find_container_cgroup
 from decube.kit.errors import DecubeError
 from decube.kube.usage.kinds import NODE_REPORTS
 from decube.kube.usage.reports import ContainerUsage, NodeUsage, PodUsage
@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.containers.client import ContainerRuntime
-    from decube.containers.types import ContainerInstance
+    from decube.cri.client import ContainerRuntime
+    from decube.cri.types import ContainerInstance
     from decube.kit.clock import Clock
 
 _INTERVAL_S: Final = 10.0

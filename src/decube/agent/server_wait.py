@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import structlog
 
@@ -14,12 +14,11 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
 
-T = TypeVar("T")
 _RETRIES: Final = BackoffPolicy(initial_s=0.25, max_s=3.0)
 _log = structlog.get_logger("decube.agent")
 
 
-async def retry_until_server_responds(request: Callable[[], Awaitable[T]], clock: Clock) -> T:
+async def retry_until_server_responds[T](request: Callable[[], Awaitable[T]], clock: Clock) -> T:
     """Retry an API request while it raises `Unavailable`, logging each new error message."""
     backoff, logged = Backoff(_RETRIES, clock=clock), ""
     while True:

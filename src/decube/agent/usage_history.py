@@ -19,7 +19,7 @@ from decube.agent.monitoring.outbox import OUTBOX_DIRECTORY, Outbox
 from decube.agent.node_state.usage_samples import MinuteAccumulator, PodDiskUsage
 from decube.agent.runtime.cri_config import POD_UID_LABEL
 from decube.agent.runtime.logs import pod_log_directory
-from decube.containers.cgroup_stats import find_container_cgroup
+from decube.cri.cgroup_stats import find_container_cgroup
 from decube.kit.errors import DecubeError
 from decube.kit.tasks import run_in_network_thread
 from decube.kube.metadata import uid_of

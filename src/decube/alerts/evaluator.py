@@ -63,15 +63,17 @@ class AlertEvaluator:
         self._tracker = AlertTracker(self._delay_s, clock)
         self._own_tracker = AlertTracker(self._delay_s, clock)
         self._sender, self._own_sender = (
-            AlertSender(kept, storage, settings.merged_notifications(), needs.round_s, clock)
+            AlertSender(kept, storage, settings.notifications, needs.round_s, clock)
             for kept in (self._shared, self._own)
         )
 
     def receiver_problems(self) -> list[Problem]:
         """Return the receivers that fail. Their errors can name hosts, and are left out."""
         outboxes = self._shared.ledger.outboxes
-        failing = [
-            name for name in self._rows.receivers if name in outboxes and outboxes[name].error
+        failing = [  # A team sees the failures of its own in its list of receivers.
+            name
+            for name, receiver in self._rows.receivers.items()
+            if name in outboxes and outboxes[name].error and not receiver.owner
         ]
         return [
             Problem(
@@ -95,7 +97,7 @@ class AlertEvaluator:
         try:
             async with asyncio.TaskGroup() as tasks:
                 reporting = tasks.create_task(self._report(), name="alerts-report")
-                while self._rows.receivers or self._rows.unreadable:
+                while self._rows.receivers or self._rows.orphans or self._rows.unreadable:
                     await self._run_round()
                     await self._clock.sleep(self._needs.round_s)
                 reporting.cancel()
@@ -141,7 +143,7 @@ class AlertEvaluator:
         errors = [
             ledger.outboxes[name].error
             for name, receiver in rows.receivers.items()
-            if receiver.type != "heartbeat"
+            if receiver.type != "heartbeat" and not receiver.owner
         ]
         # If no receiver works, only the missing heartbeat can say so.
         beats = is_current and not ((errors or rows.unreadable) and all(errors))
@@ -208,6 +210,6 @@ class AlertEvaluator:
         try:
             async with asyncio.timeout(STORE_TIMEOUT_S):
                 await call
-        except (DecubeError, TimeoutError):
+        except DecubeError, TimeoutError:
             return False
         return True

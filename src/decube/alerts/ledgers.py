@@ -15,11 +15,10 @@ from typing import TYPE_CHECKING, Final
 import structlog
 from msgspec.structs import replace
 
-from decube.alerts.storage import LEDGER_KEY, decode_ledger, encode_ledger
+from decube.alerts.storage import LEDGER, decode_ledger, encode_ledger
 from decube.alerts.types import Ledger
 from decube.kit.errors import DecubeError, system_reason
 from decube.kit.ids import RandomIds
-from decube.store.types import Put, has_revision
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -85,7 +84,7 @@ class SharedLedger(LocalLedger):
 
     def follow(self, rows: Rows) -> None:
         """Take the stored ledger, unless this one is its continuation."""
-        revision, stored = rows.revisions.get(LEDGER_KEY, 0), rows.ledger
+        revision, stored = rows.ledger_revision, rows.ledger
         if revision == self._revision:
             return
         self._revision, self._in_store = revision, encode_ledger(stored) if stored else b""
@@ -110,9 +109,9 @@ class SharedLedger(LocalLedger):
     async def _save_in_store(self) -> bool:
         if encode_ledger(self.ledger) == self._in_store:
             return True
-        content = encode_ledger(replace(self.ledger, version=self.ledger.version + 1))
-        unchanged = has_revision(LEDGER_KEY, self._revision)
-        revision = await self._storage.write(Put(LEDGER_KEY, content), compares=(unchanged,))
+        successor = replace(self.ledger, version=self.ledger.version + 1)
+        content = encode_ledger(successor)
+        revision = await self._storage.write(LEDGER.replacing(self._revision, successor))
         if revision:
             self._revision, self._in_store = revision, content
             self.ledger.version += 1

@@ -11,7 +11,6 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-import msgspec
 from msgspec.structs import replace
 
 from decube.access.users import OWNER
@@ -23,7 +22,7 @@ from decube.kit.errors import DecubeError, NotFound
 from decube.model.problems import LEADER_LACKS_PART, Problem, lost_machine_step
 from decube.serving.problem_evaluation import CHECK_FAILED, TIMEOUT_S, SharedEvaluation
 from decube.serving.problem_source import ProblemSource
-from decube.store.types import NO_LEASE, Put, has_revision
+from decube.store.types import NO_LEASE
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -81,9 +80,10 @@ class Observer:
         sightings = [Sighting(problem, self._server) for problem in local]
         sightings += map(Sighting, await _evaluate(self._shared))
         others = {name: report for name, report in rows.reports.items() if name != self._server}
-        silent = others.keys() - rows.leases.keys()
-        for name in others.keys() - silent:
-            sightings += (Sighting(problem, name) for problem in others[name].problems)
+        silent = others.keys() - rows.alive.keys()
+        for name, report in others.items():
+            if report and name not in silent:
+                sightings += (Sighting(problem, name) for problem in report.problems)
         full = index_problems(sightings).get(FULL_STORE)
         # A full etcd accepts no reports, and no new leases.
         is_full = full is not None and full.problem.severity == "error"
@@ -152,7 +152,7 @@ class Reporter:
 
     async def publish(self, problems: Sequence[Problem], rows: Rows) -> None:
         """Renew the lease, and write the report if more than its figures have changed."""
-        store, name = self._storage.store, self._server.encode()
+        store = self._storage.store
         try:
             if self._lease != NO_LEASE:
                 await store.lease_keep_alive(self._lease)
@@ -161,15 +161,14 @@ class Reporter:
         self._lease = self._lease or (await store.lease_grant(self._ttl_s)).id
         report = ServerReport(tuple(map(shorten, problems[:_REPORTED_MAX])))
         stored = rows.reports.get(self._server)
-        holder = rows.leases.get(self._server)
-        if holder not in (None, self._lease):
+        holder = rows.alive.get(self._server)
+        if holder and holder.lease != self._lease:
             return  # An earlier process, or a server with the same name, must not be fought.
         if holder is None or stored is None or _outline(stored) != _outline(report):
             await self._storage.write(
-                Put(SERVERS + name, msgspec.json.encode(report)),
-                Put(ALIVE + name, b"", lease=self._lease),
+                SERVERS.row(self._server).overwriting(report),
                 # The rows can be from before this server's retirement.
-                compares=(has_revision(ALIVE + name, rows.revisions.get(ALIVE + name, 0)),),
+                ALIVE.row(self._server).replacing(holder, b"", lease=self._lease),
             )
 
 

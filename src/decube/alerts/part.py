@@ -11,6 +11,7 @@ from decube.alerts.needs import AlertsNeeds
 from decube.alerts.rest import AlertRoutes
 from decube.alerts.service import Alerts
 from decube.alerts.storage import RECEIVERS, AlertStorage
+from decube.alerts.team_rest import TeamAlertRoutes
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError
 from decube.kit.tasks import wait_at_most
@@ -18,7 +19,6 @@ from decube.serving.part import Part, Task
 from decube.serving.problem_source import ProblemSource
 from decube.serving.rest.routing import RestRoutes, RestStreams
 from decube.store.pages import has_rows
-from decube.store.types import KeyRange
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -49,7 +49,9 @@ class AlertsPart(Part):
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the routes of alerts, receivers and silences."""
-        return RestRoutes(AlertRoutes(self._service, self._admits_anonymous))
+        return RestRoutes(
+            AlertRoutes(self._service, self._admits_anonymous), TeamAlertRoutes(self._service)
+        )
 
     def problem_sources(self) -> Sequence[ProblemSource]:
         """Return the source `alerts`, which has the receivers that fail."""
@@ -76,7 +78,7 @@ class AlertsPart(Part):
 
     async def _has_receivers(self) -> bool:
         try:
-            return await has_rows(self._needs.store, KeyRange.prefix(RECEIVERS), serializable=True)
+            return await has_rows(self._needs.store, RECEIVERS.keys(), serializable=True)
         except DecubeError:
             return False  # The store's failure has its own reports.
 

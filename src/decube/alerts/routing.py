@@ -27,7 +27,7 @@ OUTBOX_MAX: Final = 6
 _SEPARATE_MAX: Final = 3
 _DETAILED_MAX: Final = 10
 _BLOCKING_MAX: Final = timedelta(days=1)
-"""A message that a filter rejects forever must not hold back the later ones."""
+"""A receiver that works again after a long time gets the present, not the past."""
 _FILLING_MAX: Final = timedelta(days=1)
 """A disk that fills is one incident. But after this time, nobody remembers its warning."""
 
@@ -50,13 +50,14 @@ def queue_messages(ledger: Ledger, rows: Rows, now: datetime) -> None:
             )
             if is_filling and (told := outbox.told.get(alert.id)):
                 outbox.told[alert.id] = Told(alert.severity, told.thread)
+        visible = filter(None, map(receiver.owner.view_of, alerts)) if receiver.owner else alerts
         news = [
             alert
-            for alert in alerts
+            for alert in visible
             if (alert.resolved_at and alert.id in outbox.told)
             or (alert.id not in silenced and _is_news(alert, receiver, outbox))
         ]
-        _queue(outbox, name, news, now)
+        _queue(outbox, receiver, news, now)
 
 
 def _is_news(alert: Alert, receiver: Receiver, outbox: Outbox) -> bool:
@@ -72,7 +73,7 @@ def _is_news(alert: Alert, receiver: Receiver, outbox: Outbox) -> bool:
     )
 
 
-def _queue(outbox: Outbox, receiver: str, news: list[Alert], now: datetime) -> None:
+def _queue(outbox: Outbox, receiver: Receiver, news: list[Alert], now: datetime) -> None:
     # A clock that was ahead must not use up the future.
     outbox.spent_until_s = min(outbox.spent_until_s, now.timestamp() + BURST * PERIOD_S)
     spent_until_s = max(outbox.spent_until_s, now.timestamp())
@@ -83,6 +84,8 @@ def _queue(outbox: Outbox, receiver: str, news: list[Alert], now: datetime) -> N
     news.sort(
         key=lambda alert: (bool(alert.resolved_at), alert.severity, bool(alert.problem.namespace))
     )
+    if receiver.type == "pagerduty":  # Each alert is an incident, so the others wait their turn.
+        news = news[:_DETAILED_MAX]
     batches = [[alert] for alert in news] if len(news) <= room else [news]
     outbox.spent_until_s = spent_until_s + len(batches) * PERIOD_S
     for batch in batches:
@@ -90,7 +93,7 @@ def _queue(outbox: Outbox, receiver: str, news: list[Alert], now: datetime) -> N
         resolved = sum(bool(alert.resolved_at) for alert in batch)
         earlier = outbox.told.get(batch[0].id) if len(batch) == 1 else None
         message = Message(
-            id=stable_id(receiver, *changes),
+            id=stable_id(receiver.name, *changes),
             created_at=now,
             alerts=tuple(batch[:_DETAILED_MAX]),
             firing=len(batch) - resolved,

@@ -2,6 +2,9 @@
 
 A message is saved before it is sent and deleted afterwards, so a crash in between repeats it with
 the same id. A receiver that fails is tried again with a growing pause, and never given up.
+
+A message that is rejected twice is replaced by one without details. So its content cannot hold back
+later messages, and the order stays. A receiver that rejects that one too would accept none.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ from decube.alerts.delivery import deliver
 from decube.alerts.types import Message
 from decube.kit.errors import DecubeError
 from decube.kit.tasks import delay_cancellation
+from decube.notifications.errors import may_be_about_content
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -39,6 +43,7 @@ class _Schedule:
     uid: str
     due_s: float = 0.0
     failures: int = 0
+    rejected_id: str = ""
 
 
 class AlertSender:
@@ -98,8 +103,7 @@ class AlertSender:
         self, receiver: StoredReceiver, outbox: Outbox, message: Message
     ) -> bool:
         try:
-            destination = await self._storage.decrypt(receiver)
-            await deliver(self._settings, destination, message, self._clock.now())
+            await self._deliver(receiver, message)
         except DecubeError as error:
             if not outbox.error:
                 _log.warning("a receiver fails", receiver=receiver.name, error=error.message)
@@ -110,3 +114,17 @@ class AlertSender:
         else:
             outbox.error = ""
         return not outbox.error
+
+    async def _deliver(self, receiver: StoredReceiver, message: Message) -> None:
+        destination, now = await self._storage.decrypt(receiver), self._clock.now()
+        schedule = self._schedules[receiver.name]
+        try:
+            await deliver(self._settings, destination, message, now)
+        except DecubeError as error:
+            if not message.alerts or not may_be_about_content(error):
+                raise
+            if schedule.rejected_id != message.id:
+                schedule.rejected_id = message.id
+                raise
+            await deliver(self._settings, destination, message, now, has_details=False)
+            _log.warning("an alert was sent without details", id=message.id, error=error.message)

@@ -14,68 +14,101 @@ from __future__ import annotations
 import zlib
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, TypeVar
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.alerts.types import Destination, Ledger, ServerReport, Silence, StoredReceiver
+from decube.alerts.types import (
+    AlertOwner,
+    Destination,
+    Ledger,
+    ServerReport,
+    Silence,
+    StoredReceiver,
+    Time,
+)
 from decube.kit.crypto.encryption import UnknownSecret
-from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn, has_revision
+from decube.model.reserved_keys import NAMESPACES_PREFIX
+from decube.store.row_format import RAW, RowFormat
+from decube.store.table import StoredRow, Table, TableWrite, commit
+from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
-    from datetime import datetime
-
     from decube.keyring.service import Keyring
     from decube.model.problems import Problem
     from decube.store.protocol import Store
-    from decube.store.types import Compare, KeyValue, Operation
 
 PREFIX: Final = b"/decube/alerts/"
-RECEIVERS: Final = PREFIX + b"receivers/"
-SILENCES: Final = PREFIX + b"silences/"
-SERVERS: Final = PREFIX + b"servers/"
-ALIVE: Final = PREFIX + b"alive/"
-LEDGER_KEY: Final = PREFIX + b"ledger"
 _FIELD: Final = "alert receiver"
 _LEDGER_BYTES_MAX: Final = 32 << 20
 _DISMISSAL_S: Final = 60
-T = TypeVar("T")
+_LONG_AGO: Final = datetime.fromtimestamp(0, UTC)
+
+
+def encode_ledger(ledger: Ledger) -> bytes:
+    """Compress a ledger, whose outboxes repeat each other."""
+    return zlib.compress(msgspec.json.encode(ledger))
+
+
+def decode_ledger(content: bytes) -> Ledger | None:
+    """Return the ledger at the start of some bytes, or None if it is damaged."""
+    with suppress(ValueError, RecursionError):
+        return _parse_ledger(content)
+    return None
+
+
+def _parse_ledger(content: bytes) -> Ledger:
+    stream = zlib.decompressobj()
+    try:
+        plain = stream.decompress(content, _LEDGER_BYTES_MAX)
+    except zlib.error as error:
+        raise ValueError(str(error)) from error
+    if not stream.eof:
+        raise ValueError("it is truncated or too large")
+    return msgspec.json.decode(plain, type=Ledger)
+
+
+RECEIVERS: Final = Table(PREFIX + b"receivers/", StoredReceiver, "alerts", beyond_quota=True)
+SILENCES: Final = Table(PREFIX + b"silences/", Silence, "alerts", beyond_quota=True)
+SERVERS: Final = Table(PREFIX + b"servers/", ServerReport, "alerts", beyond_quota=True)
+ALIVE: Final = Table(PREFIX + b"alive/", RAW, "alerts", beyond_quota=True)
+LEDGER: Final = Table(
+    PREFIX + b"ledger", RowFormat(encode_ledger, _parse_ledger), "alerts", beyond_quota=True
+).row()
+
+
+class _Metadata(msgspec.Struct, rename="camel"):
+    uid: str
+    creation_timestamp: Time
+
+
+class _Namespace(msgspec.Struct):
+    metadata: _Metadata
 
 
 @dataclass(slots=True)
 class Rows:
-    """The rows at one revision, by name. `unreadable` names the damaged receivers."""
+    """The rows at one revision, by name. `unreadable` names the damaged receivers.
+
+    A damaged report is None: its server is still expected, and writes it again if it runs.
+    The leader replaces a damaged ledger by the one in its file. What a deleted namespace has left
+    has no effect: its receivers are `orphans`, and its silences have ended.
+    """
 
     receivers: dict[str, StoredReceiver] = field(default_factory=dict)
+    orphans: dict[str, StoredReceiver] = field(default_factory=dict)
     unreadable: list[str] = field(default_factory=list)
     silences: dict[str, Silence] = field(default_factory=dict)
-    reports: dict[str, ServerReport] = field(default_factory=dict)
-    leases: dict[str, int] = field(default_factory=dict)
+    reports: dict[str, ServerReport | None] = field(default_factory=dict)
+    alive: dict[str, StoredRow[bytes]] = field(default_factory=dict)
     ledger: Ledger | None = None
-    revisions: dict[bytes, int] = field(default_factory=dict)
+    ledger_revision: int = 0
 
     def silence_of(self, problem: Problem, now: datetime) -> str:
         """Return the id of a silence that matches a root cause, or ""."""
         active = (silence for silence in self.silences.values() if silence.ends_at > now)
         return next((silence.id for silence in active if silence.match.matches(problem)), "")
-
-    def add(self, row: KeyValue) -> None:
-        """Decode a row. A damaged one fails alone."""
-        self.revisions[row.key] = row.mod_revision
-        name = row.key.removeprefix(PREFIX).partition(b"/")[2].decode(errors="replace")
-        if row.key == LEDGER_KEY:
-            self.ledger = decode_ledger(row.value)
-        elif row.key.startswith(ALIVE):
-            self.leases[name] = row.lease
-        elif row.key.startswith(SERVERS) and (report := _decode(row.value, ServerReport)):
-            self.reports[name] = report
-        elif row.key.startswith(SILENCES) and (silence := _decode(row.value, Silence)):
-            self.silences[name] = silence
-        elif row.key.startswith(RECEIVERS):
-            if (receiver := _decode(row.value, StoredReceiver)) and receiver.name == name:
-                self.receivers[name] = receiver
-            else:
-                self.unreadable.append(name)
 
 
 class AlertStorage:
@@ -87,16 +120,45 @@ class AlertStorage:
 
     async def read(self, *, serializable: bool = False) -> Rows:
         """Return all rows."""
-        rows = Rows()
         request = RangeRequest(range=KeyRange.prefix(PREFIX), serializable=serializable)
-        for row in (await self.store.range(request)).kvs:
-            rows.add(row)
-        return rows
+        found = (await self.store.range(request)).kvs
+        receivers, reports = RECEIVERS.decode_all(found), SERVERS.decode_all(found)
+        usable = {name: one for name, one in receivers.readable.items() if one.name == name}
+        silences = SILENCES.decode_all(found).readable
+        bound = {name: row.owner or row.team for name, row in usable.items()}
+        named = (*bound.values(), *(silence.owner for silence in silences.values()))
+        owners = {owner for owner in named if owner}
+        gone = {
+            owner
+            for owner in owners
+            if owner != await self.read_owner(owner.namespace, serializable=serializable)
+        }
+        return Rows(
+            receivers={name: row for name, row in usable.items() if bound[name] not in gone},
+            orphans={name: row for name, row in usable.items() if bound[name] in gone},
+            unreadable=sorted(receivers.names - usable.keys()),
+            silences={
+                name: msgspec.structs.replace(row, ends_at=_LONG_AGO) if row.owner in gone else row
+                for name, row in silences.items()
+            },
+            reports={**dict.fromkeys(reports.damaged), **reports.readable},
+            alive=ALIVE.decode_all(found).rows,
+            ledger=LEDGER.table.decode_all(found).readable.get(""),
+            ledger_revision=next((row.mod_revision for row in found if row.key == LEDGER.key), 0),
+        )
 
-    async def write(self, *operations: Operation, compares: tuple[Compare, ...] = ()) -> int:
-        """Return the revision of the write, or 0 if a comparison has failed."""
-        result = await self.store.txn(Txn(compares=compares, success=operations, beyond_quota=True))
-        return result.revision if result.succeeded else 0
+    async def read_owner(self, namespace: str, *, serializable: bool = False) -> AlertOwner | None:
+        """Return a Namespace as an owner; None if it is missing or damaged."""
+        key = KeyRange(NAMESPACES_PREFIX + namespace.encode())
+        for row in (await self.store.range(RangeRequest(range=key, serializable=serializable))).kvs:
+            with suppress(ValueError):
+                metadata = msgspec.json.decode(row.value, type=_Namespace).metadata
+                return AlertOwner(namespace, metadata.uid, metadata.creation_timestamp)
+        return None
+
+    async def write(self, *writes: TableWrite) -> int:
+        """Return the revision of the write, or 0 if a row has changed."""
+        return await commit(self.store, *writes)
 
     async def encrypt(self, name: str, destination: Destination) -> str:
         """Encrypt the destination of a receiver, with a key that is in the keyring."""
@@ -115,14 +177,13 @@ class AlertStorage:
 
     async def reencrypt(self, rows: Rows) -> None:
         """Rewrite the receivers that an earlier key has encrypted."""
-        for name, receiver in rows.receivers.items():
+        for name, receiver in (rows.receivers | rows.orphans).items():
             if not self._keyring.jobs.is_current(receiver.encrypted):
-                encrypted = await self.encrypt(name, await self.decrypt(receiver))
-                key = RECEIVERS + name.encode()
-                value = msgspec.json.encode(msgspec.structs.replace(receiver, encrypted=encrypted))
-                await self.write(
-                    Put(key, value), compares=(has_revision(key, rows.revisions[key]),)
-                )
+                row = RECEIVERS.row(name)
+                if (stored := await row.read(self.store)) and stored.value == receiver:
+                    encrypted = await self.encrypt(name, await self.decrypt(receiver))
+                    renewed = msgspec.structs.replace(receiver, encrypted=encrypted)
+                    await self.write(row.updating(stored, renewed))
 
 
 async def dismiss_server(store: Store, name: str) -> None:
@@ -131,29 +192,7 @@ async def dismiss_server(store: Store, name: str) -> None:
     A server that runs reaches the store for some more seconds, and would report again. So another
     lease holds its name for a while.
     """
-    report = KeyRange(SERVERS + name.encode())
-    if (await store.range(RangeRequest(range=report))).kvs:
+    report = SERVERS.row(name)
+    if await report.exists(store):
         lease = await store.lease_grant(_DISMISSAL_S)
-        hold = Put(ALIVE + name.encode(), b"", lease=lease.id)
-        await store.txn(Txn(success=(Delete(report), hold), beyond_quota=True))
-
-
-def encode_ledger(ledger: Ledger) -> bytes:
-    """Compress a ledger, whose outboxes repeat each other."""
-    return zlib.compress(msgspec.json.encode(ledger))
-
-
-def decode_ledger(content: bytes) -> Ledger | None:
-    """Return the ledger at the start of some bytes, or None if it is damaged."""
-    with suppress(zlib.error):
-        stream = zlib.decompressobj()
-        plain = stream.decompress(content, _LEDGER_BYTES_MAX)
-        return _decode(plain, Ledger) if stream.eof else None
-    return None
-
-
-def _decode(content: bytes, kind: type[T]) -> T | None:
-    try:
-        return msgspec.json.decode(content, type=kind)
-    except (ValueError, RecursionError):
-        return None
+        await commit(store, report.discarding(), ALIVE.row(name).overwriting(b"", lease=lease.id))

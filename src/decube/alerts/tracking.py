@@ -10,6 +10,7 @@ the pods of a lost node become unschedulable.
 
 from __future__ import annotations
 
+from collections import Counter
 from datetime import timedelta
 from hashlib import sha256
 from itertools import islice
@@ -30,6 +31,9 @@ if TYPE_CHECKING:
 
 ALERTS_MAX: Final = 100
 """Of namespaced objects, and as many others: no team can crowd out the alert of a node."""
+_SHARE: Final = 3
+"""Beyond that limit, a namespace still gets this many: no team can crowd out another's."""
+_WITH_SHARES_MAX: Final = 160
 RESOLVED_KEPT: Final = timedelta(hours=1)
 _EFFECTS_MAX: Final = 250
 _AFFECTED_MAX: Final = 10
@@ -102,17 +106,16 @@ class AlertTracker:
 
     def _fire(self, ledger: Ledger, due: Mapping[str, Group], now: datetime) -> int:
         """Fire as many as there is room for, errors first. Return the number of the others."""
-        counts = {True: 0, False: 0}
-        for tracked in ledger.alerts.values():
-            counts[bool(tracked.alert.problem.namespace)] += not tracked.alert.resolved_at
+        alerts = (tracked.alert for tracked in ledger.alerts.values())
+        counts = Counter(alert.problem.namespace for alert in alerts if not alert.resolved_at)
         left_out = 0
         for key in sorted(due, key=lambda key: (due[key].severity, key)):
-            is_namespaced = bool(due[key].root.problem.namespace)
-            if counts[is_namespaced] >= ALERTS_MAX:
-                left_out += 1
-            else:
-                counts[is_namespaced] += 1
+            namespace = due[key].root.problem.namespace
+            if _has_room(counts, namespace):
+                counts[namespace] += 1
                 _begin(ledger, key, due[key], now)
+            else:
+                left_out += 1
         return left_out
 
     def _resolve(self, key: str, tracked: TrackedAlert, now: datetime, now_s: float) -> None:
@@ -170,6 +173,14 @@ def _forget_resolved(ledger: Ledger, now: datetime) -> None:
     for index, (resolved_at, key) in enumerate(reversed(resolved)):
         if index >= ALERTS_MAX or now - resolved_at > RESOLVED_KEPT:
             del ledger.alerts[key]
+
+
+def _has_room(counts: Counter[str], namespace: str) -> bool:
+    """Return whether another alert may fire. `counts` has those of the cluster under ""."""
+    if not namespace:
+        return counts[""] < ALERTS_MAX
+    limit = _WITH_SHARES_MAX if counts[namespace] < _SHARE else ALERTS_MAX
+    return counts.total() - counts[""] < limit
 
 
 def _storm(count: int) -> Group:

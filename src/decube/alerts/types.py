@@ -11,7 +11,7 @@ import msgspec
 from decube.model.problems import Problem
 
 Severity = Literal["error", "warning"]
-ReceiverType = Literal["mail", "slack", "webhook", "heartbeat"]
+ReceiverType = Literal["mail", "slack", "teams", "pagerduty", "webhook", "heartbeat"]
 Time = Annotated[datetime, msgspec.Meta(tz=True)]
 
 
@@ -61,6 +61,21 @@ class SilenceRule(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
         )
 
 
+class AlertOwner(msgspec.Struct, frozen=True):
+    """The namespace whose members manage a receiver or silence. A later one has another `uid`."""
+
+    namespace: str
+    uid: str
+    created_at: Time
+
+    def view_of(self, alert: Alert) -> Alert | None:
+        """Return what the members may know of an alert; None if it is not theirs."""
+        if alert.problem.namespace != self.namespace or alert.fired_at < self.created_at:
+            return None
+        own = tuple(subject for subject in alert.affected if f" {self.namespace}/" in subject)
+        return msgspec.structs.replace(alert, affected=own)
+
+
 class SilenceDraft(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A new silence, which begins at once."""
 
@@ -77,12 +92,14 @@ class Silence(msgspec.Struct, frozen=True, kw_only=True):
     ends_at: Time
     comment: str = ""
     user: str = ""
+    owner: AlertOwner | msgspec.UnsetType = msgspec.UNSET
 
 
 class Destination(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Where messages go: mail addresses in `to`, or else a `url`. It is stored encrypted.
 
     Without `mail_server`, mail goes through the server of the settings `notifications`.
+    For PagerDuty, `url` is an integration key, or a URL with `?routing_key=KEY`.
     """
 
     type: ReceiverType
@@ -116,10 +133,16 @@ class Receiver(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StoredReceiver(Receiver, frozen=True, kw_only=True):
-    """A receiver with its encrypted `Destination`. `uid` is new when that changes."""
+    """A receiver with its encrypted `Destination`. `uid` is new when that changes.
+
+    The name of one with an `owner` is `NAMESPACE:NAME`. An administrator's receiver for one team
+    has that as `team`, and ends with it too.
+    """
 
     uid: str
     encrypted: str
+    owner: AlertOwner | msgspec.UnsetType = msgspec.UNSET
+    team: AlertOwner | msgspec.UnsetType = msgspec.UNSET
 
 
 class ListedReceiver(Receiver, frozen=True, kw_only=True):

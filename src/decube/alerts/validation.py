@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import asdict, replace
@@ -15,6 +16,9 @@ if TYPE_CHECKING:
     from decube.alerts.types import Destination, ReceiverDraft, SilenceDraft
 
 SILENCE_S_MAX: Final = 366 * 24 * 3600
+PAGERDUTY_KEY_MARK: Final = "?routing_key="
+_PAGERDUTY_URL: Final = "https://events.pagerduty.com/v2/enqueue"
+_PAGERDUTY_KEY: Final = re.compile(r"[A-Za-z0-9]{32}")
 _ITEMS_MAX: Final = 20
 _TEXT_LENGTH_MAX: Final = 500
 
@@ -33,6 +37,8 @@ def validate_receiver(draft: ReceiverDraft) -> tuple[Destination, str]:
             raise Invalid(f"a receiver of type {destination.type} has no {name}", field=name)
         if name.startswith("mail_"):
             _validate_text(value, name)
+    if destination.type == "pagerduty":
+        destination = replace(destination, url=_pagerduty_url(destination.url))
     if destination.type != "mail":
         return destination, parse_webhook_url(destination.url, "url").host
     return _validate_mail(destination), ", ".join(destination.to)
@@ -44,6 +50,35 @@ def validate_silence(draft: SilenceDraft) -> None:
         raise Invalid("a silence lasts from a second to a year", field="duration_seconds")
     for name, text in (asdict(draft.match) | {"comment": draft.comment}).items():
         _validate_text(text, name)
+
+
+def confine_receiver(draft: ReceiverDraft, namespace: str) -> ReceiverDraft:
+    """Return a team's receiver. It may make the server connect only where a job's mail could."""
+    if set(draft.namespaces) - {namespace}:
+        raise Invalid(f"a receiver of {namespace} gets only its alerts", field="namespaces")
+    destination = draft.destination
+    if destination.type == "heartbeat":
+        raise Invalid("only an administrator can add a heartbeat", field="type")
+    if destination.mail_server or destination.mail_sender:
+        raise Invalid("a team's mail uses the cluster's server and sender", field="mail_server")
+    return replace(draft, namespaces=(namespace,))
+
+
+def confine_silence(draft: SilenceDraft, namespace: str) -> SilenceDraft:
+    """Return a team's silence, which matches only its namespace."""
+    if draft.match.namespace not in ("", namespace):
+        raise Invalid(f"a silence of {namespace} matches only its alerts", field="namespace")
+    return replace(draft, match=replace(draft.match, namespace=namespace))
+
+
+def _pagerduty_url(text: str) -> str:
+    url, _, key = text.rpartition(PAGERDUTY_KEY_MARK)
+    if not _PAGERDUTY_KEY.fullmatch(key):
+        message = (
+            f"PagerDuty needs an integration key of 32 characters, or URL{PAGERDUTY_KEY_MARK}KEY"
+        )
+        raise Invalid(message, field="url")
+    return f"{url or _PAGERDUTY_URL}{PAGERDUTY_KEY_MARK}{key}"
 
 
 def _validate_mail(destination: Destination) -> Destination:

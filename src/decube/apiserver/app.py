@@ -26,6 +26,7 @@ from decube.kit.errors import (
     DecubeError,
     Denied,
     Exhausted,
+    Internal,
     Invalid,
     Unauthenticated,
     status_codes_for_error,
@@ -33,7 +34,7 @@ from decube.kit.errors import (
 from decube.kit.offload import offload
 from decube.kube.errors import StatusError
 from decube.kube.schema.protobuf import MEDIA_TYPE
-from decube.serving.open_streams import OpenStreams, Revocation
+from decube.serving.open_streams import OpenStreams, Permit, Revocation
 from decube.serving.rest.compression import UNCOMPRESSED_BYTES_MAX, with_compression
 from decube.serving.rest.streams import Drain, interruptible, until_stream_ends, wait_for_disconnect
 from decube.serving.rest.transport.connection import (
@@ -141,7 +142,7 @@ class KubernetesApi:
         if request.target is not None:
             running = self._metrics.track_streamed_request(request.target, _OK, started_s)
             request.cleanup_callbacks.enter_context(running)
-        revocation = self.streams.add(self._router.access.stream_reauthorization_callbacks(request))
+        revocation = self.streams.add(_permit_of(request))
         request.cleanup_callbacks.callback(revocation.cancel)
         if audit is not None:
             send = audit.wrap_send_for_audit(send, is_long_running=is_long_running)
@@ -176,6 +177,13 @@ class KubernetesApi:
             error = _access_revoked_error(revocation.result())
             last = encode_watch_error_event(error, is_protobuf=watch.is_protobuf)
         await send({"type": _BODY, "body": last})
+
+
+def _permit_of(request: ApiRequest) -> Permit:
+    """Return the check of a stream. There is no default, which could misjudge a new credential."""
+    if request.new_permit is None:
+        raise Internal(f"the handler of {request.path} streams without a check of its credential")
+    return request.new_permit(request)
 
 
 def _exception_to_status_response(request: ApiRequest, error: Exception) -> Response:

@@ -6,13 +6,17 @@ logged at `response-started`.
 
 from __future__ import annotations
 
+import hmac
 import re
 from typing import TYPE_CHECKING, Final, cast
 
+from msgspec.structs import replace
+
 from decube.access.permissions import Attributes, Permission, Verb
-from decube.access.users import ANONYMOUS
+from decube.access.users import ADMINISTRATORS, ANONYMOUS, User
 from decube.apiserver.auth.access_control import name_from_field_selector
 from decube.apiserver.http.request_info import RequestInfo, parse_request_info
+from decube.client.kubernetes.own_api import OWN_CALL_HEADER, OWN_CALL_PROOF
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.serving.rest.errors import REQUEST_ID_KEY
@@ -88,7 +92,7 @@ class RequestAuditContext:
         log, request = self._log, self._request
         info = _request_info_for_audit(request)
         attributes = _audited_request_attributes(request, info)
-        user = request.impersonator or request.user or ANONYMOUS
+        user, impersonated = _audited_users(request)
         is_allowed = self._status not in (_UNAUTHORIZED, _FORBIDDEN)
         # Bodies of non-resource URLs can hold credentials, which the audit policy cannot exclude.
         has_object = is_allowed and request.target is not None
@@ -99,7 +103,7 @@ class RequestAuditContext:
             log.Entry(
                 request_id=self._id,
                 user=user,
-                impersonated=None if request.impersonator is None else request.user,
+                impersonated=impersonated,
                 address=address_of(request.scope),
                 forwarded_for=request.header(b"x-forwarded-for") or request.header(b"x-real-ip"),
                 user_agent=request.header(b"user-agent"),
@@ -108,13 +112,25 @@ class RequestAuditContext:
                 action=attributes,
                 is_allowed=is_allowed,
                 status=self._status,
-                reason=request.failure_reason,
+                reason=request.failure_reason or request.audited_details,
                 duration_s=_CLOCK.monotonic_s() - self._started_s,
                 stage=stage,
                 request_body=request.content if has_request else b"",
                 response_body=self._body if has_response else b"",
             )
         )
+
+
+def _audited_users(request: ApiRequest) -> tuple[User, User | None]:
+    """Return who has acted, and as whom. What the server does for a user is that user's act."""
+    user, impersonator = request.user or ANONYMOUS, request.impersonator
+    if impersonator is None:
+        return user, None
+    proof = request.header(OWN_CALL_HEADER.encode()).encode()
+    is_own_call = hmac.compare_digest(proof, OWN_CALL_PROOF.encode())
+    if is_own_call and ADMINISTRATORS in impersonator.groups:
+        return replace(user, method="internal"), None
+    return impersonator, user
 
 
 def _request_info_for_audit(request: ApiRequest) -> RequestInfo:

@@ -14,16 +14,32 @@ if TYPE_CHECKING:
 
 APPLICATION_LABEL: Final = "decube.io/application"
 SERVICE_LABEL: Final = "decube.io/service"
+TASK_OF_LABEL: Final = "decube.io/task-of"
+"""On the pods and Jobs of scheduled tasks and one-off runs: their service."""
+NO_ENTRYPOINT_ANNOTATION: Final = "decube.io/no-entrypoint"
+"""On workloads: the file removes the entrypoint, so the container's `command` is its command."""
 TEMPLATE_ANNOTATION: Final = "decube.io/template-hash"
 """On pods: tells those of this version from those that it replaces."""
 DEPENDS_ON_ANNOTATION: Final = "decube.io/depends-on"
 """On workloads: the services to wait for, with commas between them."""
+DEPENDS_ON_START_ANNOTATION: Final = "decube.io/depends-on-start"
+"""Likewise, those of them with the condition `service_started`."""
 RESTARTS_ANNOTATION: Final = "decube.io/restarts-max"
 """On workloads: how often a container may restart before its rollout counts as failed."""
+REBALANCE_ANNOTATION: Final = "decube.io/rebalance"
+"""On Deployments: "true" lets the leader move replicas. So an upgrade alone moves none."""
+IMAGE_VOLUMES_ANNOTATION: Final = "decube.io/image-volumes"
+"""On workloads: the `VOLUME`s of the image, as a JSON array."""
+IMAGE_REPORT_ANNOTATION: Final = "decube.io/image-report"
+"""On the workloads that depend on an `ImageReport`: the last one."""
 SALT_ANNOTATION: Final = "decube.io/salt"
 """On Secrets, and nowhere else: the key of the hash in their names."""
 EXTERNAL_ANNOTATION: Final = "decube.io/external"
 """On claims that the application has created, and that its file has since marked `external`."""
+KEY_ANNOTATION: Final = "decube.io/compose-key"
+"""The key of the file that an error about this object names."""
+LOGIN_KEY: Final = ".dockerconfigjson"
+HOST_LABEL: Final = "kubernetes.io/hostname"
 MAIN_CONTAINER: Final = "main"
 FILL_CONTAINER: Final = "fill-volumes"
 NAME_LENGTH_MAX: Final = 50
@@ -33,9 +49,11 @@ RESOURCES: Final = {
     "Secret": Resource("v1", "secrets"),
     "PersistentVolumeClaim": Resource("v1", "persistentvolumeclaims"),
     "Service": Resource("v1", "services"),
+    "NetworkPolicy": Resource("networking.k8s.io/v1", "networkpolicies"),
     "Job": Resource("batch/v1", "jobs"),
     "Deployment": Resource("apps/v1", "deployments"),
     "DaemonSet": Resource("apps/v1", "daemonsets"),
+    "CronJob": Resource("batch/v1", "cronjobs"),
     "Ingress": Resource("networking.k8s.io/v1", "ingresses"),
 }
 """The kinds of which an application consists, in the order in which they are created."""
@@ -70,10 +88,22 @@ def selector_of(application: str, service: str = "") -> str:
     return ",".join(f"{key}={value}" for key, value in labels_of(application, service).items())
 
 
+def on_node_of(labels: dict[str, str]) -> Object:
+    """Return a pod's affinity, or anti-affinity, to the nodes of the pods with these labels."""
+    term = {"labelSelector": {"matchLabels": labels}, "topologyKey": HOST_LABEL}
+    return {"requiredDuringSchedulingIgnoredDuringExecution": [term]}
+
+
 def new_object(kind: str, name: str, labels: dict[str, str], **fields: object) -> Object:
     """Return an object of one of `RESOURCES`."""
     metadata = {"name": name, "labels": labels}
     return {"apiVersion": RESOURCES[kind].api_version, "kind": kind, "metadata": metadata, **fields}
+
+
+def login_secret(application: str, name: str, content: str) -> Object:
+    """Return a Secret with logins to a registry. Its `content` is in base64."""
+    fields = {"type": "kubernetes.io/dockerconfigjson", "data": {LOGIN_KEY: content}}
+    return new_object("Secret", name, labels_of(application), **fields)
 
 
 def reference_of(obj: Object) -> str:

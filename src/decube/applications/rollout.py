@@ -1,35 +1,40 @@
-"""Brings an application to a revision, and back to the previous one if that fails.
+"""Brings the objects of an application to those of a revision. Each step can be repeated.
 
-The server validates every object before the first write. Then follow Secrets, claims and names; the
-workloads, each when its dependencies are ready; and what is public. Only after that are objects
-deleted that the revision lacks. A claim is never deleted here.
+First come claims and names; then the workloads, each when its dependencies are ready; and then what
+is public. Only `prune` deletes the rest of what the revision lacks. A claim is never deleted here.
 """
 
 from __future__ import annotations
 
-import asyncio
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final, Protocol
 
-from decube.applications import revisions
+from decube.applications.handover import Handover, with_feasible_strategy
 from decube.applications.names import (
-    DEPENDS_ON_ANNOTATION,
     SERVICE_LABEL,
+    TASK_OF_LABEL,
     WORKLOAD_KINDS,
     reference_of,
 )
 from decube.applications.objects import claims_of, external_claims, needs_replacement
+from decube.applications.scaling import describe_scale, ends_scale, with_kept_scale
+from decube.applications.secret_users import secrets_in_use
+from decube.applications.unnamed_volumes import with_claims_in_use
 from decube.applications.workload_state import (
+    Dependencies,
+    ReadyTimes,
     WorkloadState,
     is_unacknowledged,
     judge,
     restart_counts,
 )
 from decube.kit.clock import SystemClock
-from decube.kit.errors import DecubeError, Unavailable
+from decube.kit.errors import Unavailable
+from decube.kube.databases.instances import OUTDATED, database_of, primary_claim, stage_of
+from decube.kube.metadata import annotations_of
+from decube.kube.volume_kinds import KIND
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 
     from decube.applications.objects import Application
     from decube.applications.revisions import Revision
@@ -38,7 +43,6 @@ if TYPE_CHECKING:
 _POLL_S: Final = 0.3
 _ACKNOWLEDGEMENT_S_MAX: Final = 20.0
 _DIAGNOSIS_INTERVAL_S: Final = 15.0
-_RESTORE_TIMEOUT_S_MIN: Final = 120.0
 
 
 class Observer(Protocol):
@@ -55,77 +59,42 @@ class Observer(Protocol):
 
 
 class Rollout:
-    """One deployment or rollback of an application."""
+    """Changes an application. `checkpoint` is awaited between the steps, and can end them."""
 
-    def __init__(self, application: Application, observer: Observer, timeout_s: float) -> None:
-        self._application, self._api = application, application.api
-        self._observer, self._timeout_s = observer, timeout_s
+    def __init__(
+        self,
+        application: Application,
+        observer: Observer,
+        checkpoint: Callable[[], Awaitable[None]],
+    ) -> None:
+        self._application, self._observer, self._checkpoint = application, observer, checkpoint
         self._clock = SystemClock()
-        self._renewed_s = self._clock.monotonic_s()
-        self._revision: Revision | None = None
+        self._timeout_s = 0.0
+        self._earlier: Mapping[str, int] = {}
         self._unacknowledged_since_s: dict[str, float] = {}
+        self._ready_times, self._dependencies = ReadyTimes(), Dependencies()
+        self._handover = Handover(application, self._report_wait)
 
-    async def run(
-        self, revision: Revision, objects: Sequence[Object], history: Sequence[Revision]
-    ) -> Revision:
-        """Deploy objects as a revision, and return the one that runs. Raises `DecubeError`."""
-        revisions.require_unlocked(history)
-        await self._application.validate(objects)
-        await revisions.begin(self._api, revision, history)
-        self._revision, previous = revision, revisions.last_deployed(history)
-        try:
-            await self._application.mark_claims(external_claims(objects), as_external=True)
-            await self._converge(objects, self._timeout_s)
-        except asyncio.CancelledError:
-            with suppress(DecubeError):
-                await revisions.save(self._api, revision, "interrupted")
-            raise
-        except DecubeError as error:
-            revision.note = error.message
-            outcome = await self._recover(revision, previous, history)
-            error.details = {**error.details, "hint": outcome}
-            raise
-        is_repeated = (
-            previous is not None
-            and previous is history[-1]
-            and (previous.objects, previous.flags) == (revision.objects, revision.flags)
-        )
-        revision.state = "deployed"
-        try:
-            await self._prune(revision, history if is_repeated else [*history, revision])
-        finally:
-            await revisions.save(self._api, revision, "deployed")
-        if previous is not None and is_repeated:
-            await revisions.delete(self._api, revision)
-            return previous
-        return revision
+    async def read_earlier(self) -> dict[str, int]:
+        """Return the uids of the Jobs and pods that exist, the latter with their restarts."""
+        jobs = (await self._application.read(["Job"])).values()
+        uids = {job["metadata"]["uid"]: 0 for job in jobs}
+        return uids | restart_counts(await self._application.pods())
 
-    async def _recover(
-        self, failed: Revision, previous: Revision | None, history: Sequence[Revision]
-    ) -> str:
-        """Restore the previous revision, and return what runs now."""
-        outcome = "its objects stay for inspection; correct the cause, and deploy again"
-        try:
-            if previous is not None:
-                self._observer.progress(failed.application, f"restoring revision {previous.number}")
-                timeout_s = max(self._timeout_s, _RESTORE_TIMEOUT_S_MIN)
-                claims = await self._application.read(["PersistentVolumeClaim"])
-                await self._converge(objects_to_restore(previous.objects, claims), timeout_s)
-                await self._prune(previous, history)
-                outcome = f"revision {previous.number} is running; correct the cause, and try again"
-        except DecubeError as error:
-            outcome = f"the previous revision does not run either: {error.message}"
-        with suppress(DecubeError):  # the lock then ends by itself
-            await revisions.save(self._api, failed, "failed")
-            await revisions.trim(self._api, [*history, failed])
-        return outcome
+    async def converge(
+        self, objects: Sequence[Object], timeout_s: float, earlier: Mapping[str, int]
+    ) -> None:
+        """Apply objects, and wait until their workloads are ready. Raises `DecubeError`.
 
-    async def _converge(self, objects: Sequence[Object], timeout_s: float) -> None:
+        `earlier` is the result of `read_earlier` before the first try, also after a failover.
+        """
+        self._timeout_s, self._earlier = timeout_s, earlier
         workloads = [obj for obj in objects if obj["kind"] in WORKLOAD_KINDS]
-        public = [obj for obj in objects if _is_public(obj)]
+        # A task must not run new code before a migration has, or if the revision fails.
+        last = [obj for obj in objects if _is_public(obj) or obj["kind"] == "CronJob"]
         for obj in objects:
-            is_only_named = obj["kind"] == "Secret" and "data" not in obj
-            if obj not in workloads and obj not in public and not is_only_named:
+            # A revision only names its Secrets, which its request has stored.
+            if obj not in workloads and obj not in last and obj["kind"] != "Secret":
                 await self._apply(obj)
         await self._start_in_order(workloads, timeout_s)
         # A port belongs to the oldest Service that has it, so a renamed one must go first.
@@ -133,35 +102,68 @@ class Rollout:
         for reference, obj in (await self._application.read(["Service"])).items():
             if _is_public(obj) and reference not in references:
                 await self._delete(obj)
-        for obj in public:
+        for obj in last:
             await self._apply(obj)
 
     async def _apply(self, obj: Object) -> None:
-        if (old := await self._application.get(obj)) and needs_replacement(old, obj):
+        if obj["kind"] == "PersistentVolumeClaim":
+            await self._wait_for_deletion(obj)
+        if (old := await self._application.get(obj)) and self._must_replace(old, obj):
             await self._application.delete(old)
-        await self._application.apply(obj)
-        await self._renew_lock()
+        elif old:
+            await self._handover.keep_files(old, obj)
+            if obj["kind"] == "Deployment":
+                obj = with_feasible_strategy(old, obj, await self._application.pods())
+            if note := describe_scale(old, obj):
+                self._observer.progress(reference_of(obj), note)
+            if ends_scale(old, obj):
+                await self._application.forget_scale(old)
+        await self._application.apply(with_kept_scale(old, obj))
+        await self._checkpoint()
+
+    def _must_replace(self, old: Object, new: Object) -> bool:
+        """Keep a failed Job of this rollout, which is its result. A migration must run once."""
+        is_own_job = new["kind"] == "Job" and old["metadata"]["uid"] not in self._earlier
+        return needs_replacement(old, new) and not is_own_job
+
+    async def _wait_for_deletion(self, claim: Object) -> None:
+        """Let a claim go that is being deleted, as after `apps remove`: no update can keep it."""
+        deadline_s, reference = self._clock.monotonic_s() + self._timeout_s, reference_of(claim)
+        has_waited = False
+        while old := await self._application.get(claim):
+            if not old["metadata"].get("deletionTimestamp"):
+                return
+            if self._clock.monotonic_s() >= deadline_s:
+                message = f"{reference} is still being deleted after {self._timeout_s:g} s"
+                raise RolloutFailed(message)
+            await self._report_wait(reference, "waiting until it is deleted")
+            await self._clock.sleep(_POLL_S)
+            has_waited = True
+        if has_waited:
+            command = f"decube volumes list --deleted -n {self._application.namespace}"
+            self._observer.progress(reference, f"starts empty; see `{command}` for its files")
 
     async def _start_in_order(self, workloads: Sequence[Object], timeout_s: float) -> None:
         deadline_s = self._clock.monotonic_s() + timeout_s
         pending = {_service_of(obj): obj for obj in workloads}
         references, started = set(map(reference_of, workloads)), set[str]()
-        earlier = restart_counts(await self._application.pods())
         diagnosed_s = self._clock.monotonic_s()
         while pending:
             try:
-                waiting = await self._advance(pending, started, references, earlier)
-                await self._renew_lock()
-            except _WorkloadFailed:
+                waiting = await self._advance(pending, started, references)
+                await self._checkpoint()
+            except RolloutFailed:
                 raise
-            except Unavailable:  # as during a failover, which the pods do not notice
+            except Unavailable as error:  # an outage of the store, which the pods do not notice
                 if self._clock.monotonic_s() >= deadline_s:
-                    raise
+                    raise RolloutFailed(error.message) from error
                 waiting = []
+            if any(state.is_copying for _, state in waiting):
+                deadline_s = self._clock.monotonic_s() + timeout_s
             if waiting and self._clock.monotonic_s() >= deadline_s:
                 workload, state = waiting[0]
                 await self._observer.explain(workload, state)
-                raise Unavailable(f"{_service_of(workload)} is not ready after {timeout_s:g} s")
+                raise RolloutFailed(f"{_service_of(workload)} is not ready after {timeout_s:g} s")
             if self._clock.monotonic_s() - diagnosed_s >= _DIAGNOSIS_INTERVAL_S:
                 for workload, state in waiting:
                     await self._observer.explain_delay(workload, state)
@@ -170,18 +172,16 @@ class Rollout:
                 await self._clock.sleep(_POLL_S)
 
     async def _advance(
-        self,
-        pending: dict[str, Object],
-        started: set[str],
-        references: set[str],
-        earlier: dict[str, int],
+        self, pending: dict[str, Object], started: set[str], references: set[str]
     ) -> list[tuple[Object, WorkloadState]]:
         """Start what can start, drop from `pending` what is ready, and return what waits."""
-        waiting, pods = [], await self._application.pods()
+        waiting, pods, count = [], await self._application.pods(), len(pending)
+        now_s = self._clock.monotonic_s()
+        ready_s = self._ready_times.observe(pods, now_s)
         await self._replace_stranded(pods)
         for service, workload in list(pending.items()):
-            needs = workload["metadata"]["annotations"].get(DEPENDS_ON_ANNOTATION, "").split(",")
-            if awaited := [name for name in needs if name in pending]:
+            awaited = self._dependencies.awaited(workload, pending, now_s)
+            if awaited and service not in started:
                 self._observer.progress(service, f"waiting for {', '.join(awaited)}")
                 continue
             if service not in started and await self._free_claims(workload, references):
@@ -190,16 +190,20 @@ class Rollout:
             state = WorkloadState("waiting", "waiting for its volumes")
             if service in started:
                 if (stored := await self._application.get(workload)) is None:
-                    raise _WorkloadFailed(f"{reference_of(workload)} was deleted meanwhile")
-                state = judge(stored, [pod for pod in pods if _service_of(pod) == service], earlier)
+                    raise RolloutFailed(f"{reference_of(workload)} was deleted meanwhile")
+                own = [pod for pod in pods if _service_of(pod) == service]
+                state = judge(stored, own, self._earlier, ready_s)
+                self._dependencies.observe(stored, own, now_s)
             if state.phase == "failed":
                 await self._observer.explain(workload, state)
-                raise _WorkloadFailed(f"{service} failed: {state.detail}")
+                raise RolloutFailed(f"{service} failed: {state.detail}")
             self._observer.progress(service, state.detail)
             if state.phase == "ready":
                 del pending[service]
             else:
                 waiting.append((workload, state))
+        if not waiting and len(pending) == count:
+            raise RolloutFailed(f"the dependencies of {', '.join(pending)} have a cycle")
         return waiting
 
     async def _replace_stranded(self, pods: Sequence[Object]) -> None:
@@ -233,35 +237,56 @@ class Rollout:
         return not any(
             claims & claims_of(pod)
             and _service_of(pod) not in remaining
+            and TASK_OF_LABEL not in pod["metadata"]["labels"]
             and pod["status"]["phase"] not in ("Succeeded", "Failed")
             for pod in await self._application.pods()
         )
 
-    async def _prune(self, running: Revision, history: Sequence[Revision]) -> None:
-        kept = set(map(reference_of, running.objects)) | await revisions.trim(self._api, history)
-        for reference, obj in reversed((await self._application.read()).items()):
+    async def prune(self, running: Sequence[Object], secrets: Collection[str]) -> None:
+        """Delete all but the running objects, and the Secrets with these references."""
+        kept = {*map(reference_of, running), *secrets}
+        kept |= {f"secret/{name}" for name in await secrets_in_use(self._application)}
+        stored = await self._application.read()
+        for reference, obj in reversed(stored.items()):
             if reference in kept or obj["metadata"].get("ownerReferences"):
                 continue
             if obj["kind"] == "PersistentVolumeClaim":
-                if obj["metadata"]["name"] not in external_claims(running.objects):
+                is_converted = (
+                    stage_of(primary_claim(stored.values(), database_of(obj))) == OUTDATED
+                )
+                if obj["metadata"]["name"] not in external_claims(running) and not is_converted:
                     self._observer.progress(reference, "is not used any more, and keeps its data")
             elif obj["kind"] != "Secret":
                 await self._delete(obj)
             elif obj.get("immutable"):  # a certificate's can have the labels of its Ingress
                 await self._application.delete(obj)
 
+    async def keep_unsaved_files(self) -> None:
+        """Give claims to the files that the pods of an earlier release have outside of any."""
+        for deployment in (await self._application.read(["Deployment"])).values():
+            await self._handover.keep_files(deployment, None)
+
     async def _delete(self, obj: Object) -> None:
+        await self._handover.keep_files(obj, None)
         await self._application.delete(obj)
         self._observer.progress(reference_of(obj), "deleted")
 
-    async def _renew_lock(self) -> None:
-        if self._revision and self._clock.monotonic_s() - self._renewed_s > revisions.RENEWAL_S:
-            await revisions.save(self._api, self._revision, "deploying")
-            self._renewed_s = self._clock.monotonic_s()
+    async def _report_wait(self, service: str, text: str) -> None:
+        self._observer.progress(service, text)
+        await self._checkpoint()
 
 
-class _WorkloadFailed(Unavailable):
-    """A workload will not become ready."""
+class RolloutFailed(Unavailable):
+    """A workload will not become ready, or the time is up. Unlike an outage, this is final."""
+
+
+async def objects_of_revision(
+    application: Application, revision: Revision, history: Sequence[Revision]
+) -> list[Object]:
+    """Return an earlier revision's objects, so that its services keep their unnamed volumes."""
+    stored, pods = await application.read(WORKLOAD_KINDS), await application.pods()
+    later = [obj for other in history for obj in other.objects]
+    return with_claims_in_use(revision.objects, stored, pods, later)
 
 
 def objects_to_restore(objects: Sequence[Object], claims: Mapping[str, Object]) -> list[Object]:
@@ -273,6 +298,9 @@ def objects_to_restore(objects: Sequence[Object], claims: Mapping[str, Object]) 
     def with_stored_size(obj: Object) -> Object:
         if (claim := claims.get(reference_of(obj))) is None:
             return obj
+        if kind := annotations_of(claim).get(KIND):  # It says whether that size is a limit.
+            annotations = annotations_of(obj) | {KIND: kind}
+            obj = obj | {"metadata": obj["metadata"] | {"annotations": annotations}}
         return obj | {"spec": obj["spec"] | {"resources": claim["spec"]["resources"]}}
 
     return [with_stored_size(obj) for obj in objects if obj["kind"] != "Job"]

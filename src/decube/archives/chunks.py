@@ -7,17 +7,12 @@ few MiB of memory. Encryption needs the whole chunk, so encrypted chunks are sma
 from __future__ import annotations
 
 import hashlib
-import sys
+from compression import zstd
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from decube.archives.manifest import CHUNK_BYTES_MAX, ChunkEntry
 from decube.kit.errors import Damaged
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 if TYPE_CHECKING:
     from decube.archives.encryption import DecryptionKeys, Recipients

@@ -91,7 +91,7 @@ class DecryptionKeys:
             else:
                 keys = [line for line in lines if line and line[0] != "#"]
                 identities += [pyrage.x25519.Identity.from_str(key) for key in keys]
-        except (pyrage.IdentityError, ValueError):
+        except pyrage.IdentityError, ValueError:
             identities = []
         if not identities:
             # Without a cause: its text can contain a part of the key.
@@ -106,7 +106,9 @@ class DecryptionKeys:
         """Decrypt a chunk. Slow: call it in a thread. Raises `Denied` and `Damaged`."""
         import pyrage  # noqa: PLC0415
 
-        decrypted = _PiecesWriter()
+        decrypted, wrong_key = _PiecesWriter(), f"none of the keys in {self.origin} decrypts {name}"
+        if not self._keys:
+            raise Denied(wrong_key)
         try:
             pyrage.decrypt_io(
                 _cast_to_file(_PiecesReader(pieces)), _cast_to_file(decrypted), self._keys
@@ -114,7 +116,7 @@ class DecryptionKeys:
         except (pyrage.DecryptError, OSError) as error:
             # Damage after the header is an OSError.
             if _WRONG_KEY in str(error).lower():
-                raise Denied(f"none of the keys in {self.origin} decrypts {name}") from error
+                raise Denied(wrong_key) from error
             raise Damaged(f"{name} is damaged: it does not decrypt") from error
         return decrypted.pieces
 

@@ -10,12 +10,12 @@ import asyncio
 import sys
 from collections import defaultdict
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import structlog
 
 from decube.archives.location.protocol import IN_ARCHIVE_TIER, PEER_UNREACHABLE
-from decube.archives.manifest import MANIFEST_BYTES_MAX, MANIFEST_NAME, ManifestT
+from decube.archives.manifest import MANIFEST_BYTES_MAX, MANIFEST_NAME, Manifest
 from decube.kit.errors import (
     Conflict,
     Damaged,
@@ -41,7 +41,7 @@ DISCARD_S_MAX: Final = 10.0
 _log = structlog.get_logger("decube.archives")
 
 
-class IndexPage(NamedTuple, Generic[ManifestT]):
+class IndexPage[ManifestT: Manifest](NamedTuple):
     """Manifests, newest first. `next_id` is the first id of the next page, "" on the last page.
 
     `unreadable` has the errors, by id, of manifests that are damaged, archived, of a newer format
@@ -53,14 +53,14 @@ class IndexPage(NamedTuple, Generic[ManifestT]):
     unreadable: Mapping[str, DecubeError]
 
 
-class NewestManifest(NamedTuple, Generic[ManifestT]):
+class NewestManifest[ManifestT: Manifest](NamedTuple):
     """The newest readable manifest, and the error of a newer one that is unreadable."""
 
     manifest: ManifestT | None
     unreadable: DecubeError | None
 
 
-class ManifestIndex(Generic[ManifestT]):
+class ManifestIndex[ManifestT: Manifest]:
     """Lists, reads and deletes the snapshots or backups ("items") below the prefix `root`."""
 
     def __init__(
@@ -175,7 +175,8 @@ class ManifestIndex(Generic[ManifestT]):
         """Delete all objects of a snapshot or backup, the manifest first."""
         objects = await self.location.list_objects(self.folder(item_id))
         manifest_key = self.manifest_key(item_id)
-        if any(stored.key == manifest_key for stored in objects):
+        # A first write that failed leaves an empty directory, which goes with any of its keys.
+        if not objects or any(stored.key == manifest_key for stored in objects):
             await self.location.delete([manifest_key])
         chunks = [stored.key for stored in objects if stored.key != manifest_key]
         if chunks:

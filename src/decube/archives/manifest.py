@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Final, Generic, Literal, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, Literal, Protocol
 
 import msgspec
 
@@ -70,16 +70,13 @@ class Manifest(Protocol):
     def chunks(self) -> tuple[ChunkEntry, ...]: ...  # noqa: D102
 
 
-ManifestT = TypeVar("ManifestT", bound=Manifest)
-
-
 class _ManifestVersionHeader(msgspec.Struct, frozen=True):
     format: str
     format_version: int
 
 
 @dataclass(frozen=True, slots=True)
-class ManifestFormat(Generic[ManifestT]):
+class ManifestFormat[ManifestT: Manifest]:
     """The format of the manifests and ids of one kind of archive.
 
     `noun` and `content` are words for messages: a snapshot contains a dump. `defect` validates the

@@ -50,7 +50,7 @@ class ChunkReader:
 
     async def content(
         self, *, check_hashes: bool = True, on_progress: Callable[[int, int], None] | None = None
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """Read the plain content; `on_progress` gets the plain bytes and chunks read so far.
 
         Raises `Damaged` for anything that differs from the manifest, and `Denied` for encrypted
@@ -81,7 +81,7 @@ class ChunkReader:
 
     async def read_plain_chunk(
         self, entry: ChunkEntry, *, check_hash: bool
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """Read a chunk's plain bytes. Raises `Damaged`, at the latest after the last byte."""
         title, compression = self.chunk_title(entry), self._manifest.compression
         decoder = ChunkDecoder(title, entry, compression, self._keys, check_hash=check_hash)
@@ -92,7 +92,7 @@ class ChunkReader:
         for plain in await asyncio.to_thread(decoder.finish):
             yield plain
 
-    async def read_verified_chunk(self, entry: ChunkEntry) -> AsyncGenerator[bytes, None]:
+    async def read_verified_chunk(self, entry: ChunkEntry) -> AsyncGenerator[bytes]:
         """Read a chunk as it is stored. Raises `Damaged`, at the latest after the last byte."""
         digest = hashlib.sha256()
         async with aclosing(self.read_stored_chunk(entry)) as stored:
@@ -104,7 +104,7 @@ class ChunkReader:
                 f"{self.chunk_title(entry)} is damaged: its SHA-256 differs from the manifest's"
             )
 
-    async def read_stored_chunk(self, entry: ChunkEntry) -> AsyncGenerator[bytes, None]:
+    async def read_stored_chunk(self, entry: ChunkEntry) -> AsyncGenerator[bytes]:
         """Read a chunk as it is stored. Raises `Damaged` if it is missing or too short."""
         key, title = f"{self._folder}/{entry.name}", self.chunk_title(entry)
         ranges = _split_into_ranges(entry.stored_bytes, self._location.range_bytes)

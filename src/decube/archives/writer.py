@@ -164,7 +164,7 @@ async def read_ahead(pieces: AsyncIterator[bytes]) -> AsyncIterator[AsyncIterato
             error = failure
         await queue.put(_EndOfStream(error))
 
-    async def take() -> AsyncGenerator[bytes, None]:
+    async def take() -> AsyncGenerator[bytes]:
         while not isinstance(piece := await queue.get(), _EndOfStream):
             yield piece
         if piece.error is not None:

@@ -7,18 +7,19 @@ all nodes advance together; it ends with a `Report`. Without the link, it stops 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from decube.backups.types import Owner, Volume
 from decube.kit.errors import Invalid, Unavailable
 from decube.kit.tasks import cancel_and_wait
+from decube.kube.deleted_volumes.deletions import ClaimDeletion
+from decube.kube.volume_kinds import ImageSpec
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine
 
-T = TypeVar("T")
 _HEARTBEAT_S: Final = 5.0
 _SILENCE_S_MAX: Final = 30.0
 _LINE_BYTES_MAX: Final = 4 << 20
@@ -55,31 +56,50 @@ class Hook(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class VolumeSource(msgspec.Struct, frozen=True):
-    """A local volume to save, or the `directory` in it that stands for it."""
+    """A local volume to save, or the `directory` in it that stands for it.
+
+    `parent` is its last consistent snapshot. `freeze_s_max` is 0 unless an annotation sets it.
+    """
 
     claim: str
     volume: str
     directory: str = ""
+    parent: str = ""
+    freeze_s_max: float = 0.0
 
 
 class VolumeTarget(msgspec.Struct, frozen=True):
-    """A snapshot, and the local volume that gets its files. `is_new` if no pod can have it yet."""
+    """A snapshot, and the local volume that gets its files. `is_new` if no pod can have it yet.
+
+    With `replaced`, the files that it has now are kept as a deleted volume of that claim.
+    """
 
     claim: str
     volume: str
     snapshot: str
     owner: Owner | None
     is_new: bool
+    replaced: ClaimDeletion | None = None
+    image: ImageSpec | None = None
 
 
 class BackupTask(_Message, frozen=True):
-    """Runs the hooks `before`, saves the volumes, and runs the hooks `after`: three steps."""
+    """Runs the hooks `before`, saves the volumes, and runs the hooks `after`.
+
+    `agent/backups/instant.py` has the steps.
+    """
 
     repository: RepositoryAccess
     namespace: str
     backup: str
     volumes: list[VolumeSource]
     hooks: list[Hook]
+
+
+class HoldProbesTask(_Message, frozen=True):
+    """Holds back the probes of a namespace, from the agent's `Reached` until the link ends."""
+
+    namespace: str
 
 
 class RestoreTask(_Message, frozen=True):
@@ -110,11 +130,16 @@ class Usage(_Message, frozen=True):
 
 
 class ReceiveTask(_Message, frozen=True):
-    """Writes the volumes of a move into new local volumes with these names."""
+    """Writes the volumes of a move into new local volumes with these names.
+
+    In a conversion, the same agent sends them, and a disk image cannot fall back to a directory.
+    """
 
     namespace: str
     volumes: list[str]
     usage: Usage
+    images: dict[str, ImageSpec] = {}
+    is_conversion: bool = False
 
 
 class Pass(_Message, frozen=True):
@@ -132,11 +157,17 @@ class Chunk(_Message, frozen=True):
 
 
 class Reached(_Message, frozen=True):
-    """The agent has finished a step."""
+    """The agent has finished a step. `must_repeat` asks all nodes for another attempt."""
+
+    must_repeat: bool = False
+    is_pausing: bool = False
+    """Whether it freezes pods, or keeps them frozen, in its next step."""
 
 
 class Proceed(_Message, frozen=True):
-    """All nodes have finished the step."""
+    """All nodes have finished the step. `must_repeat` if one of them has asked for that."""
+
+    must_repeat: bool = False
 
 
 class Progress(_Message, frozen=True):
@@ -145,6 +176,8 @@ class Progress(_Message, frozen=True):
     claim: str
     done_bytes: int
     total_bytes: int
+    stall: str = ""
+    """Why it does not advance."""
 
 
 class Report(_Message, frozen=True):
@@ -155,16 +188,18 @@ class Report(_Message, frozen=True):
 
 
 _OfMoves = SendTask | ReceiveTask | Usage | Pass | Chunk
-Message = BackupTask | RestoreTask | Reached | Proceed | Progress | Report | _OfMoves
-_DECODER: Final = msgspec.json.Decoder(Message)
+_Tasks = BackupTask | HoldProbesTask | RestoreTask
+Message = _Tasks | Reached | Proceed | Progress | Report | _OfMoves
 
 
 class LinkLost(Unavailable):
     """The other side has closed the link, or is silent."""
 
 
-class Channel:
+class MessageChannel[MessageT]:
     """One side of a link. `read` returns b"" at the end."""
+
+    decoder: msgspec.json.Decoder[MessageT]
 
     def __init__(
         self,
@@ -173,9 +208,9 @@ class Channel:
         peer: str,
     ) -> None:
         self._read, self._write, self._peer = read, write, peer
-        self._received: asyncio.Queue[Message] = asyncio.Queue(16)
+        self._received: asyncio.Queue[MessageT] = asyncio.Queue(16)
 
-    async def run(self, work: Coroutine[Any, Any, T]) -> T:
+    async def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Do work that uses the channel. If the link fails, cancel it and raise `LinkLost`."""
         working = asyncio.ensure_future(work)
         tasks = working, *map(asyncio.ensure_future, (self._read_lines(), self._send_heartbeats()))
@@ -187,11 +222,11 @@ class Channel:
         finally:
             await cancel_and_wait(*tasks)
 
-    async def send(self, message: Message) -> None:
+    async def send(self, message: MessageT) -> None:
         """Send a message."""
         await self._write(msgspec.json.encode(message) + b"\n")
 
-    async def receive(self) -> Message:
+    async def receive(self) -> MessageT:
         """Return the next message."""
         return await self._received.get()
 
@@ -203,12 +238,18 @@ class Channel:
                     return
             *lines, rest = (rest + chunk).split(b"\n")
             for line in filter(None, lines):
-                await self._received.put(_DECODER.decode(line))
+                await self._received.put(self.decoder.decode(line))
 
     async def _send_heartbeats(self) -> None:
         while True:
             await asyncio.sleep(_HEARTBEAT_S)
             await self._write(b"\n")
+
+
+class Channel(MessageChannel[Message]):
+    """One side of a link for backups, restores and moves."""
+
+    decoder = msgspec.json.Decoder(Message)
 
 
 def relative_path(text: str) -> str:

@@ -6,21 +6,30 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Annotated, Final, Literal
 
 import msgspec
+from msgspec import UNSET, UnsetType
+
+from decube.operations.types import OPERATION_ID, Operation
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
 BACKUPS_PATH: Final = "/decube/v1/backups/"
 REPOSITORY_PATH: Final = "/decube/v1/backup-repository/"
+DEFAULT_SCHEDULE_USER: Final = "system:backups"
 LABEL: Final = r"[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?"
-OPERATION_ID: Final = r"[0-9]{8}-[0-9]{6}-[0-9a-f]{6}"
+READY_S_MAX: Final = 3600
+MOVE_IS_ACTIVE: Final = "MoveIsActive"
+"""The reason of a `Conflict` while another move has one of the volumes."""
 
 Label = Annotated[str, msgspec.Meta(pattern=rf"\A(?:{LABEL})?\Z")]
 ObjectName = Annotated[str, msgspec.Meta(pattern=r"\A(?:[a-z0-9][-.a-z0-9]{0,252})?\Z")]
 Count = Annotated[int, msgspec.Meta(ge=0, le=500)]
-Phase = Literal["Pending", "Running", "Succeeded", "Partial", "Failed", "Missing", "Deleting"]
-"""`Partial` lacks something that `errors` names. The location lacks a `Missing` backup."""
 VolumeState = Literal["Saved", "Empty", "Excluded", "Skipped", "Failed", "Restored", "Kept"]
+
+
+def is_copy(holder: str) -> bool:
+    """Return whether a `Backup.holder` is the copy on a node, `NODE:SERVER`."""
+    return ":" in holder and "/" not in holder
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True):
@@ -28,7 +37,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Request(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The base of what clients send."""
+    """The base of what clients send. Later fields are unset unless used: older releases read it."""
 
 
 class Owner(Record, frozen=True):
@@ -43,6 +52,8 @@ class Volume(Record, frozen=True, kw_only=True):
     """What became of a volume. `name` is its claim, and `snapshot` restic's id of its files.
 
     `restored_into` is the uid of a later namespace of this name whose claim has got these files.
+    They are consistent as of `captured_at`, for which its pods were frozen for `pause_s` in all,
+    and `copied_bytes` were copied on the node.
     """
 
     name: str
@@ -56,49 +67,60 @@ class Volume(Record, frozen=True, kw_only=True):
     added_bytes: int = 0
     owner: Owner | None = None
     restored_into: str = ""
-
-
-class Operation(Record, frozen=True, kw_only=True, tag_field="kind"):
-    """Work of the leader in a namespace. `updated_at` advances while it runs.
-
-    `namespace_uid` tells the namespace from earlier ones of the same name.
-    """
-
-    id: str
-    namespace: str
-    namespace_uid: str
-    user: str
-    phase: Phase = "Pending"
-    created_at: datetime
-    updated_at: datetime
-    finished_at: datetime | None = None
-    attempts: int = 0
-    done_bytes: int = 0
-    total_bytes: int = 0
-    errors: tuple[str, ...] = ()
-    notes: tuple[str, ...] = ()
+    captured_at: datetime | None = None
+    pause_s: float = 0.0
+    copied_bytes: int = 0
 
     @property
-    def is_active(self) -> bool:
-        """Whether it waits or runs."""
-        return self.phase in ("Pending", "Running")
+    def disk_bytes_max(self) -> int:
+        """The space that its files can take on a disk, where each has an inode and whole blocks."""
+        return self.size_bytes + self.files * (512 + 4096)
 
 
-class Backup(Operation, frozen=True, kw_only=True, tag=True):
+class BackupOperation(Operation, frozen=True, kw_only=True):
+    """An operation in a namespace that `decube backups` shows."""
+
+    @property
+    def command(self) -> str:
+        """The command that shows its details."""
+        return f"decube backups show {self.id} -n {self.namespace}"
+
+
+class Backup(BackupOperation, frozen=True, kw_only=True, tag=True):
     """A backup. It exists once the location has its manifest, whose snapshot `manifest` names.
 
-    `server` is set if the location is the data directory of that server.
+    `server` is set if the location is the data directory of that server, or `NODE:SERVER` if only
+    the copy on a node is left. `copies` are the other machines that have it. `unsupported` are the
+    `errors` about kinds of volumes that no backup saves. `retries` counts the attempts before it.
+    In a shared location, `writer` says which cluster may let it expire. One that `is_extra` did not
+    wait for the time of its schedule.
     """
 
     schedule: str = ""
     location: str = ""
     server: str = ""
+    writer: str = ""
     manifest: str = ""
     objects: int = 0
     images: int = 0
     volumes: tuple[Volume, ...] = ()
     verified_at: datetime | None = None
     damage: str = ""
+    copies: tuple[str, ...] = ()
+    unsupported: tuple[str, ...] = ()
+    retries: int = 0
+    is_extra: bool = False
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether it lacks something that another attempt could save."""
+        is_all_it_can_be = bool(self.unsupported) and set(self.errors) <= set(self.unsupported)
+        return self.phase == "Failed" or (self.phase == "Partial" and not is_all_it_can_be)
+
+    @property
+    def holder(self) -> str:
+        """The server that has it on its disk, or else the name of its location."""
+        return self.server or self.location
 
     @property
     def is_restorable(self) -> bool:
@@ -115,7 +137,11 @@ class Backup(Operation, frozen=True, kw_only=True, tag=True):
 
 
 class RestoreRequest(Request, frozen=True, kw_only=True):
-    """What to restore and where. Without a `backup`, it is the last complete one."""
+    """What to restore and where. Without a `backup`, it is the last complete one.
+
+    `objects` are like `rolebinding/web`: only these are written, as they were saved. With `start`,
+    the workloads of a copy are not held.
+    """
 
     backup: Annotated[str, msgspec.Meta(pattern=rf"\A(?:{OPERATION_ID})?\Z")] = ""
     to_namespace: Label = ""
@@ -126,10 +152,27 @@ class RestoreRequest(Request, frozen=True, kw_only=True):
     node: ObjectName = ""
     overwrite: bool = False
     allow_partial: bool = False
+    objects: tuple[str, ...] | UnsetType = UNSET
+    start: bool | UnsetType = UNSET
 
 
-class Restore(Operation, frozen=True, kw_only=True, tag=True):
-    """A restore of a backup of `namespace`. It acts as `user` with these `groups` and `extra`."""
+class Return(Record, frozen=True, kw_only=True):
+    """What a restore has found missing as a whole: all of the namespace, or service accounts.
+
+    `policies` are the missing NetworkPolicies that select only the pods of missing workloads.
+    """
+
+    is_whole: bool
+    accounts: tuple[str, ...]
+    policies: tuple[str, ...] = ()
+
+
+class Restore(BackupOperation, frozen=True, kw_only=True, tag=True):
+    """A restore of a backup of `namespace`. It acts as `user` with these `groups` and `extra`.
+
+    `held_back` are the objects that it has not written as they were saved. `waiting` are the custom
+    resources that the start of a copy creates.
+    """
 
     request: RestoreRequest
     groups: tuple[str, ...] = ()
@@ -138,28 +181,56 @@ class Restore(Operation, frozen=True, kw_only=True, tag=True):
     created: int = 0
     replaced: int = 0
     kept: int = 0
+    returning: Return | None = None
+    held_back: tuple[str, ...] = ()
+    waiting: tuple[str, ...] = ()
+    target_uid: str = ""
 
     @property
     def target(self) -> str:
         """The namespace that it writes to."""
         return self.request.to_namespace or self.namespace
 
+    @property
+    def subject(self) -> str:
+        """Its backup, and the other namespace that it writes to."""
+        return self.request.backup + (f" to {self.target}" if self.is_copy else "")
+
+    @property
+    def is_copy(self) -> bool:
+        """Whether it writes to another namespace."""
+        return self.target != self.namespace
+
 
 class VerifyRequest(Request, frozen=True, kw_only=True):
-    """The backup to verify, and how much of its repositories' data to read."""
+    """The backup to verify, and how much of its repositories' data to read.
+
+    With `restore`, its pods must also become ready in a scratch copy, within `ready_s`.
+    """
 
     backup: Annotated[str, msgspec.Meta(pattern=rf"\A(?:{OPERATION_ID})?\Z")] = ""
     percent: Annotated[int, msgspec.Meta(ge=0, le=100)] = 100
+    restore: bool | UnsetType = UNSET
+    ready_s: Annotated[int, msgspec.Meta(ge=1, le=READY_S_MAX)] | UnsetType = UNSET
 
 
-class Verification(Operation, frozen=True, kw_only=True, tag=True):
-    """A check of a backup and of its repositories."""
+class Verification(BackupOperation, frozen=True, kw_only=True, tag=True):
+    """A check of a backup and of its repositories. `started` workloads were ready in its copy."""
 
     request: VerifyRequest
+    started: int = 0
+
+    @property
+    def subject(self) -> str:
+        """Its backup."""
+        return self.request.backup
 
 
 class MoveRequest(Request, frozen=True, kw_only=True):
-    """The claim to move, with those that share its pods. Without a `node`, any suitable one."""
+    """The claim to move, with those that share its pods. Without a `node`, any suitable one.
+
+    With a `kind`, the volume stays on its node, and is converted. The server resolves `auto`.
+    """
 
     volume: ObjectName
     node: ObjectName = ""
@@ -168,6 +239,7 @@ class MoveRequest(Request, frozen=True, kw_only=True):
     keeps_source: bool = False
     ignores_budgets: bool = False
     is_dry_run: bool = False
+    kind: Literal["auto", "directory", "sized", "growing"] | UnsetType = UNSET
 
 
 class MovedVolume(msgspec.Struct, frozen=True):
@@ -184,7 +256,7 @@ class MovedVolume(msgspec.Struct, frozen=True):
         return self.saved is not None and self.saved.state != "Saved"
 
 
-class Move(Operation, frozen=True, kw_only=True, tag=True):
+class Move(BackupOperation, frozen=True, kw_only=True, tag=True):
     """A move of volumes from the node `source` to `target`. A recovery reads `backup` instead.
 
     `stop_s` is the time from the stop of `pods` until their replacements were ready.
@@ -197,7 +269,6 @@ class Move(Operation, frozen=True, kw_only=True, tag=True):
     pods: tuple[str, ...] = ()
     backup: str = ""
     backup_at: datetime | None = None
-    step: str = ""
     stop_s: float | None = None
     is_source_deleted: bool = False
 
@@ -205,6 +276,16 @@ class Move(Operation, frozen=True, kw_only=True, tag=True):
     def claims(self) -> set[str]:
         """The names of its claims."""
         return {volume.name for volume in self.volumes}
+
+    @property
+    def subject(self) -> str:
+        """Its claims, and their new node or kind."""
+        return f"{', '.join(sorted(self.claims))} to {self.new_kind or self.target}"
+
+    @property
+    def new_kind(self) -> str:
+        """The kind of volume that a conversion makes, and "" for other moves."""
+        return "" if self.request.kind is UNSET else self.request.kind
 
 
 AnyOperation = Backup | Restore | Verification | Move
@@ -220,15 +301,20 @@ class Retention(Request, frozen=True, kw_only=True):
 
 
 class ScheduleRequest(Request, frozen=True, kw_only=True):
-    """When to back up, and what to keep."""
+    """When to back up, what to keep, and how often to prove a backup with `verify --restore`."""
 
     cron: Annotated[str, msgspec.Meta(max_length=200)]
     time_zone: Annotated[str, msgspec.Meta(max_length=64)] = "UTC"
     keep: Retention = Retention()
+    verify_restore: Annotated[str, msgspec.Meta(max_length=200)] | UnsetType = UNSET
 
 
 class Schedule(Record, frozen=True, kw_only=True):
-    """The schedule of a namespace; without one, of all that have none of their own."""
+    """The schedule of a namespace; without one, of all that have none of their own.
+
+    One that `is_off` keeps the default schedule away. The default one `is_news` if it has come to a
+    cluster that had volumes without it.
+    """
 
     namespace: str
     namespace_uid: str
@@ -237,6 +323,13 @@ class Schedule(Record, frozen=True, kw_only=True):
     set_at: datetime
     fired_at: datetime
     """When it last started backups, or else when it was set."""
+    is_off: bool = False
+    is_news: bool = False
+
+    @property
+    def is_default(self) -> bool:
+        """Whether the server has set it. It then covers only namespaces with volumes or images."""
+        return self.user == DEFAULT_SCHEDULE_USER
 
 
 class OperationList(Record, frozen=True, kw_only=True):
@@ -246,7 +339,24 @@ class OperationList(Record, frozen=True, kw_only=True):
     warnings: list[str] = []
 
 
+class LastBackup(Record, frozen=True, kw_only=True):
+    """The last backup that has the files of a claim, and when that began."""
+
+    namespace: str
+    claim: str
+    backup: str
+    created_at: datetime
+
+
+class LastBackupList(Record, frozen=True, kw_only=True):
+    """By namespace and claim. `warnings` say which backups may not have been found."""
+
+    claims: list[LastBackup]
+    warnings: list[str] = []
+
+
 class ScheduleList(Record, frozen=True, kw_only=True):
-    """Schedules, by namespace."""
+    """Schedules, by namespace. `warnings` say which data lacks a backup or a copy."""
 
     schedules: list[Schedule]
+    warnings: list[str] = []

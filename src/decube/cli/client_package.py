@@ -16,7 +16,8 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 SERVER_COMMANDS: Final = (
-    *("agent", "certs", "cluster certs", "cluster run", "cluster-secret", "dev", "doctor"),
+    *("agent", "certs", "cluster certs", "cluster run", "dev"),
+    *("cluster-secret rotate", "cluster-secret show"),
     *("executor register", "executor start"),
     *("install", "join", "simulate", "store", "uninstall", "up", "upgrade"),
 )

@@ -1,10 +1,10 @@
 """The commands of `decube`. Only the one that is called is imported."""
 
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from cyclopts import App, Parameter
 
-from decube.cli.empty_arguments import apply_defaults_of_empty_arguments
 from decube.cli.parsing.groups import add_groups
 from decube.cli.parsing.values import format_default, prepare_conversion, validate_utf8
 
@@ -189,35 +189,45 @@ Each has its module, the name of its `App` there unless that is `app`, and the f
 its help. A test compares these summaries with the commands.
 """
 SUMMARIES: Final = {name: entry[1] for group in _COMMANDS.values() for name, entry in group.items()}
+_TARGETS: Final = {name: entry[0] for group in _COMMANDS.values() for name, entry in group.items()}
+
+_DAILY_COMMANDS: Final[Mapping[str, Iterable[str]]] = {
+    "Get started": ("dev", "install", "login", "status"),
+    "Run applications": ("deploy", "apps", "apply", "backups", "jobs"),
+    "Inspect and debug": ("get", "logs", "exec", "why", "doctor", "manual"),
+}
+"""What `decube --help` shows."""
 
 _HELP: Final = """A small cluster for containers and automation, in one program.
 
-DeCube runs applications from Kubernetes manifests, and jobs on demand or on a
-schedule. kubectl, Helm and etcd's clients work with it.
+DeCube runs applications from Compose files or Kubernetes manifests, and jobs on
+demand or on a schedule. kubectl, Helm and etcd's clients work with it.
 
 For example:
 
     decube dev --demo                try a whole cluster on this machine
-    decube apply -f app.yaml         deploy an application
+    decube deploy                    run the Compose file of this directory
     decube get pods                  see what runs
     decube jobs run backup --wait    run a job, and show its output
     decube status                    check all parts of the server
 
+`decube --help --all` lists all commands, such as those for machines and access.
 `decube COMMAND --help` explains a command, with examples. `decube manual` has
 the guides.
 """
 
 
-def create_app(*, summaries_only: bool = False) -> App:
+def create_app(*, summaries_only: bool = False, daily_only: bool = False) -> App:
     """Return the command `decube`.
 
     With `summaries_only`, help and errors can list its commands without importing all of them.
+    With `daily_only`, it has only those that `decube --help` shows.
     """
     root = App(
         name="decube",
         help=_HELP,
         default_parameter=Parameter(show_default=format_default, validator=validate_utf8),
-        config=(apply_defaults_of_empty_arguments, prepare_conversion),
+        config=prepare_conversion,
         help_format="plaintext",
         version_flags=[],
     )
@@ -225,10 +235,10 @@ def create_app(*, summaries_only: bool = False) -> App:
         root[flag].show = False  # it would be alone in a group "Commands"
     groups = {
         title: {
-            name: App(help=summary, version_flags=[]) if summaries_only else target
-            for name, (target, summary) in commands.items()
+            name: App(help=SUMMARIES[name], version_flags=[]) if summaries_only else _TARGETS[name]
+            for name in names
         }
-        for title, commands in _COMMANDS.items()
+        for title, names in (_DAILY_COMMANDS if daily_only else _COMMANDS).items()
     }
     add_groups(root, "decube.cli", groups)
     return root

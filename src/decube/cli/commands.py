@@ -52,7 +52,9 @@ def parse_service(arguments: Sequence[str]) -> Service | None:
 
 def _parse_and_run(arguments: Sequence[str]) -> object:
     words = [word for word in arguments if word not in app.help_flags]
-    root = app if words and words[0] in app else create_app(summaries_only=True)
+    if words in ([], ["--all"]):
+        return _print_help(create_app(summaries_only=True, daily_only=not words), [])
+    root = app if words[0] in app else create_app(summaries_only=True)
     try:
         function, bound, _ = root.parse_args(arguments, exit_on_error=False, print_error=False)
     except CycloptsError as error:
@@ -61,12 +63,21 @@ def _parse_and_run(arguments: Sequence[str]) -> object:
         return report_usage_error(error)
     if function == root.help_print:
         return _print_help(root, words)
-    if list(arguments[:1]) == ["run"] and any(word.startswith("-") for word in bound.args[1:2]):
-        from decube.cli.orchestrator.container_options import check_first_container_argument
-
-        check_first_container_argument(app["run"], arguments, bound)
+    if list(arguments[:1]) == ["run"]:
+        _reject_option_after_image(arguments, bound.args[1:])
     result = function(*bound.args, **bound.kwargs)
     return result.run() if isinstance(result, Service) else result
+
+
+def _reject_option_after_image(words: Sequence[str], container_arguments: Sequence[str]) -> None:
+    """Raise `Invalid` for a misspelled option of `run`, which the container would otherwise get."""
+    after_delimiter = len(words) - words.index("--") - 1 if "--" in words else 0
+    if len(container_arguments) > after_delimiter and container_arguments[0].startswith("-"):
+        raise Invalid(
+            f'unknown option "{container_arguments[0]}"',
+            hint="`decube run --help` lists what it accepts; arguments of the container stand "
+            "after --; `decube jobs run NAME` runs a job",
+        )
 
 
 def _print_help(root: App, words: Sequence[str]) -> int:
@@ -96,7 +107,8 @@ def reject_unknown_command(arguments: Sequence[str]) -> None:
 
     words = arguments[: -len(rest)]
     suggestion = suggest_command(words, rest[0], subcommands(group))
-    listing = f"`{' '.join(['decube', *words])} --help` lists the commands"
+    help_call = ["decube", *words, "--help"] if words else ["decube", "--help", "--all"]
+    listing = f"`{' '.join(help_call)}` lists the commands"
     raise Invalid(f'unknown command "{rest[0]}"', hint=suggestion or listing)
 
 

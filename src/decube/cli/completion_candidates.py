@@ -85,7 +85,7 @@ class CommandLine:
     """The option whose value is the unfinished word."""
 
     @classmethod
-    def parse(cls, words: Sequence[str]) -> "CommandLine":
+    def parse(cls, words: Sequence[str]) -> CommandLine:
         """Parse the words after `decube`; the last one is unfinished and can be empty."""
         *complete, current = words or [""]
         line = cls(current)
@@ -187,7 +187,7 @@ def _rest_candidates(line: CommandLine) -> Iterator[tuple[str, str]]:
             yield candidate, description
 
 
-def _cluster_manager_client(line: CommandLine) -> "ManagerClient":
+def _cluster_manager_client(line: CommandLine) -> ManagerClient:
     from decube.cli.cluster.client import find_manager
 
     directory = line.options.get("--data-dir")
@@ -311,15 +311,15 @@ def _application_candidates(line: CommandLine) -> Iterator[tuple[str, str]]:
             yield name, ""
 
 
-def _kubernetes_config(line: CommandLine) -> "ClientConfig":
-    from decube.cli.orchestrator.connection import client_config_of
-    from decube.cli.orchestrator.kubeconfig_variable import choose_kubeconfigs
+def _kubernetes_config(line: CommandLine) -> ClientConfig:
+    from decube.cli.kubernetes.connection import client_config_of
+    from decube.cli.kubernetes.kubeconfig_variable import choose_kubeconfigs
 
     file = line.options.get("--kubeconfig")
     return client_config_of(line, Path(file) if file else choose_kubeconfigs(line).paths)
 
 
-async def _discover_candidates(line: CommandLine, config: "ClientConfig") -> list[str]:
+async def _discover_candidates(line: CommandLine, config: ClientConfig) -> list[str]:
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.discovery import discover_resources
 
@@ -335,7 +335,7 @@ async def _discover_candidates(line: CommandLine, config: "ClientConfig") -> lis
 
 
 async def _pod_references(
-    api: "KubernetesClient", kinds: "ResourceMapper", line: CommandLine, namespace: str
+    api: KubernetesClient, kinds: ResourceMapper, line: CommandLine, namespace: str
 ) -> list[str]:
     """Return the names of pods; if none matches, TYPE/NAME of the objects that have pods."""
     if "/" in line.current:
@@ -354,7 +354,7 @@ async def _pod_references(
 
 
 async def _pod_arguments(
-    api: "KubernetesClient", kinds: "ResourceMapper", line: CommandLine, namespace: str
+    api: KubernetesClient, kinds: ResourceMapper, line: CommandLine, namespace: str
 ) -> list[str]:
     """Return pods or TYPE/NAME; after that, its containers for `-c`, or its ports."""
     command, *arguments = line.arguments
@@ -374,7 +374,7 @@ async def _pod_arguments(
 
 
 async def _object_names(
-    api: "KubernetesClient", kinds: "ResourceMapper", line: CommandLine, namespace: str
+    api: KubernetesClient, kinds: ResourceMapper, line: CommandLine, namespace: str
 ) -> list[str]:
     arguments = line.arguments[2 if line.arguments[0] == "rollout" else 1 :]
     kind_name, slash, _ = line.current.partition("/")
@@ -388,7 +388,7 @@ async def _object_names(
         return sorted({kind.plural for kind in kinds if "list" in kind.verbs})
     try:
         (kind,) = kinds.named(kind_name)
-    except (NotFound, ValueError):
+    except NotFound, ValueError:
         return []
     objects, _ = await api.list(kind.resource, {}, namespace if kind.is_namespaced else "")
     return [(f"{kind_name}/" if slash else "") + obj["metadata"]["name"] for obj in objects]

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from cyclopts import App, Parameter
 
+from decube.cli.kubernetes.options import AllNamespaces, Cluster, Session
 from decube.cli.options import Output
-from decube.cli.orchestrator.options import AllNamespaces, Cluster, Session
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import format_size, print_line, print_list, print_object
@@ -83,7 +83,7 @@ def push(
             f"--file, --build-arg, --target and --platform need a directory, not {source}"
         )
 
-    async def work(session: Session) -> "tuple[PushedImage, str]":
+    async def work(session: Session) -> tuple[PushedImage, str]:
         where = session.api, session.namespace, name
         with _layer_progress() as show:
             if build is not None:
@@ -184,7 +184,7 @@ async def _call(session: Session, method: str, namespace: str) -> list[dict[str,
 
 
 @contextmanager
-def _layer_progress() -> Iterator["Progress"]:
+def _layer_progress() -> Iterator[Progress]:
     """Draw a bar for the current layer. There is none before the first, as the builder draws."""
     bars: dict[str, ProgressCallback] = {}
     with ExitStack() as stack:
@@ -235,7 +235,7 @@ def _row(image: dict[str, Any]) -> list[str]:
     return [*identity, size, copies, image["status"], image["pushed_at"]]
 
 
-def _print_pushed(image: "PushedImage", server_platform: str, output: str) -> None:
+def _print_pushed(image: PushedImage, server_platform: str, output: str) -> None:
     if image.platform != server_platform:
         warning = f"the image is for {image.platform}, but the server is {server_platform}"
         print(f"warning: {warning}", file=sys.stderr)

@@ -145,9 +145,7 @@ def _dispatch_command(arguments: Sequence[str]) -> int:  # noqa: PLR0911 - one f
         return run_stand_in(arguments[1:])
     if arguments and arguments[0] == "__complete":
         from decube.cli.completion_candidates import print_candidates
-        from decube.cli.completion_refresh import refresh_completion_scripts
 
-        refresh_completion_scripts()
         return print_candidates(arguments[1:])
     return _parse_and_run(arguments)
 
@@ -160,25 +158,12 @@ def _parse_and_run(arguments: Sequence[str]) -> int:
 
         if (service := parse_in_child_process(lambda: _parse_service(arguments))) is not None:
             return service.run()
-    _refresh_completion_scripts(arguments)
     from decube.cli.commands import run_command
 
     return run_command(arguments)
 
 
-def _refresh_completion_scripts(arguments: Sequence[str]) -> None:
-    """Replace outdated scripts at an upgrade, and for users at a terminal."""
-    is_attended = sys.stderr is not None and sys.stderr.isatty()
-    if "--dry-run" in arguments or not (is_attended or "upgrade" in arguments[:1]):
-        return
-    from decube.cli.completion_refresh import refresh_completion_scripts
-    from decube.cli.terminal.errors import report
-
-    for file in refresh_completion_scripts():
-        report(f"replaced the outdated completion script {file}: new shells use it")
-
-
-def _parse_service(arguments: Sequence[str]) -> "Service | None":
+def _parse_service(arguments: Sequence[str]) -> Service | None:
     from decube.cli.commands import parse_service
 
     return parse_service(arguments)
@@ -187,8 +172,8 @@ def _parse_service(arguments: Sequence[str]) -> "Service | None":
 def _import_msgspec() -> None:
     """Import msgspec without `typing_extensions`, for processes that must start fast or be small.
 
-    msgspec imports three names from there if it can, else from typing, which has them since Python
-    3.11. The package takes a sixth of the time until the etcd port is open, and 5 MB.
+    msgspec imports three names from there if it can, else from typing. The package takes a sixth
+    of the time until the etcd port is open, and 5 MB.
     """
     with block_import("typing_extensions"):
         import msgspec  # noqa: F401

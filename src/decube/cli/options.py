@@ -135,3 +135,9 @@ class Server(Credentials):
         from decube.cli.server_selection import open_client
 
         return open_client(self.address, timeout_s or self.timeout.seconds, self, self.token_file)
+
+    def exact_client(self) -> RestClient:
+        """Return a client for a question about one server: no other replaces a named one."""
+        from decube.cli.server_selection import open_client
+
+        return open_client(self.address, self.timeout.seconds, self, self.token_file, is_exact=True)

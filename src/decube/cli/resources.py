@@ -83,12 +83,7 @@ class RestResource:
         if not identity or re.fullmatch(self.id_pattern, identity):
             return self.parse(identity)
         listing = read_all_pages(client, self.route, {})
-        named = [obj for obj in listing.items if obj["name"] == identity]
-        # Anybody can create an anonymous snapshot, which must not take another one's name.
-        trusted = [obj for obj in named if not obj.get("anonymous")]
-        if len(trusted) == 1 < len(named):
-            report(f'warning: "{identity}" is {trusted[0][self.identity]}, not an anonymous one')
-        ids = [obj[self.identity] for obj in trusted or named]
+        ids = [obj[self.identity] for obj in listing.items if obj["name"] == identity]
         if len(ids) == 1:
             return str(ids[0])
         if not ids:

@@ -1,6 +1,7 @@
 """Selects the server of a command, from the first source that applies.
 
-1. `--address` or `DECUBE_ADDRESS`. A login with that server supplies the CA and the token.
+1. `--address` or `DECUBE_ADDRESS`. A login with that server supplies the CA, the token, and the
+   servers that replace it if it fails.
 2. The current login of `decube login --ca-fingerprint`, with failover between its servers.
 3. The secured server of this machine, as its owner, through the socket in its data directory.
 4. 127.0.0.1:8080.
@@ -41,14 +42,27 @@ class SecuredServer(NamedTuple):
 
 
 def open_client(
-    address: str, timeout_s: float, tls: ClientTls, token_file: Path | None = None
+    address: str,
+    timeout_s: float,
+    tls: ClientTls,
+    token_file: Path | None = None,
+    *,
+    is_exact: bool = False,
 ) -> RestClient:
-    """Return a client with the user's credentials. Raises `DecubeError`."""
+    """Return a client with the user's credentials. Raises `DecubeError`.
+
+    If it `is_exact`, no other server of a login replaces one that the user has named.
+    """
     # Identity tells the default from an explicit address with the same value.
     is_default = address is DEFAULT_ADDRESS and tls.cacert is None
     login = find_login(None if is_default else address)
     if login is not None and (is_default or address is not DEFAULT_ADDRESS):
-        client = _client_of_login(login, None if is_default else address, timeout_s, tls)
+        trust = replace(tls, cacert=tls.cacert or login.ca_file)
+        client = RestClient(login.address if is_default else address, timeout_s, trust)
+        if is_default or not is_exact:
+            named = () if is_default else client.urls
+            client.use_servers((*named, *login.servers))
+            client.prepare = partial(_select_server, login, named, uses_its_ca=tls.cacert is None)
         return with_token(client, token_file, login.address)
     if address is DEFAULT_ADDRESS:
         address, tls = select_local_server(tls, has_token=is_token_given(token_file))
@@ -79,15 +93,22 @@ def warn_about_unencrypted_token() -> None:
     report(f"warning: {NO_TLS_WARNING}", NO_TLS_HINT)
 
 
-def _client_of_login(
-    login: Login, address: str | None, timeout_s: float, tls: ClientTls
-) -> RestClient:
-    trust = replace(tls, cacert=tls.cacert or login.ca_file)
-    client = RestClient(address or login.address, timeout_s, trust)
-    if address is None:
-        client.use_servers(login.servers)
-        client.prepare = partial(refresh_login, login, uses_its_ca=tls.cacert is None)
-    return client
+def _select_server(
+    login: Login, named: tuple[str, ...], client: RestClient, *, uses_its_ca: bool
+) -> None:
+    """Select a working server of a login, and say if it is none of those that the user named."""
+    first = client.urls[0]
+    refresh_login(login, client, uses_its_ca=uses_its_ca)
+    if named and client.urls[0] not in (first, *named):
+        _warn_about_other_server(named[0], client.urls[0])
+
+
+@cache
+def _warn_about_other_server(named: str, used: str) -> None:
+    report(
+        f"warning: {named} does not respond or has no store; using {used} of the same login",
+        "without --address and DECUBE_ADDRESS, commands start with a server that works",
+    )
 
 
 def find_secured_server() -> SecuredServer | None:
@@ -127,7 +148,7 @@ def read_secured_server(directory: Path) -> SecuredServer | None:
     """Return the server that runs on a data directory, if it is secured and this user owns it."""
     try:
         published = json.loads((directory / "node.json").read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     if not published.get("is_secured"):
         return None

@@ -6,7 +6,7 @@ from typing import Final
 from decube.kit.text import closest_match
 
 _KUBECTL_COMMANDS: Final = frozenset(
-    {"annotate", "api-resources", "attach", "autoscale", "cp", "debug", "edit", "explain"}
+    {"annotate", "api-resources", "attach", "autoscale", "debug", "edit", "explain"}
     | {"expose", "label", "patch", "proxy", "replace", "set", "taint"}
 )
 """The commands of kubectl that DeCube lacks."""
@@ -43,6 +43,8 @@ _SIMILARITY_MIN: Final = 0.65
 def suggest_command(group: Sequence[str], word: str, commands: Collection[str]) -> str:
     """Return a hint for an unknown word after the words `group`, or "" if nothing is similar."""
     word = word.lower()
+    if not group and word == "cp":
+        return "`decube apps cp` copies the files of a service; for other pods, use kubectl cp"
     if not group and word in _KUBECTL_COMMANDS:
         return f'use kubectl {word}, after eval "$(decube kubeconfig)"'
     if list(group) == ["nodes"] and word in ("cordon", "uncordon"):

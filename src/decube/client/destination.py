@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, NamedTuple
+from weakref import WeakKeyDictionary
 
 if TYPE_CHECKING:
+    import asyncio
     import ssl
     from collections.abc import Callable, Iterable, Iterator
     from pathlib import Path
@@ -49,6 +51,7 @@ class FailoverList:
     def __init__(self, servers: Iterable[ServerAddress]) -> None:
         self._servers = tuple(dict.fromkeys(servers))
         self._streams: dict[Callable[[], None], ServerAddress] = {}
+        self._relayed: WeakKeyDictionary[asyncio.StreamWriter, ServerAddress] = WeakKeyDictionary()
 
     def all(self) -> tuple[ServerAddress, ...]:
         """Return the servers, starting with the last one that was reachable."""
@@ -65,6 +68,17 @@ class FailoverList:
         for abort, server in list(self._streams.items()):
             if server == unhealthy and len(self._servers) > 1:
                 abort()
+
+    def give_up(self, silent: ServerAddress) -> None:
+        """Like `put_last`, for a server whose machine is silent: also end relayed connections."""
+        self.put_last(silent)
+        for writer, server in list(self._relayed.items()):
+            if server == silent and len(self._servers) > 1:
+                writer.transport.abort()
+
+    def add_relayed_connection(self, writer: asyncio.StreamWriter, server: ServerAddress) -> None:
+        """Note a connection of another program, which one failed request must not end."""
+        self._relayed[writer] = server
 
     def abort_streams(self) -> None:
         """End all streams, whose readers then connect again."""

@@ -7,19 +7,17 @@ interrupted. `concurrent.futures` is slow to import, and its threads delay the e
 from __future__ import annotations
 
 from threading import Thread
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from decube.client.idle_connections import CONNECTIONS_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
-File = TypeVar("File")
-Result = TypeVar("Result")
 BATCH_BYTES_MAX: Final = 1 << 20
 
 
-def transfer_in_batches(
+def transfer_in_batches[File, Result](
     transfer: Callable[[File], Result], files: Iterable[File], size_of: Callable[[File], int]
 ) -> Iterator[Result]:
     """Yield the result of each file in order, up to the first error. No transfer outlasts that."""
@@ -32,7 +30,9 @@ def transfer_in_batches(
     yield from _transfer_batch(transfer, batch)
 
 
-def _transfer_batch(transfer: Callable[[File], Result], batch: list[File]) -> Iterator[Result]:
+def _transfer_batch[File, Result](
+    transfer: Callable[[File], Result], batch: list[File]
+) -> Iterator[Result]:
     if len(batch) <= 1:
         yield from map(transfer, batch)
         return

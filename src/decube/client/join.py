@@ -141,7 +141,7 @@ async def _read_trusted_cas(http: HttpClient) -> TrustedCas | None:
     try:
         response = await http.send(Request("GET", TRUST_PATH), token="", timeout_s=_TIMEOUT_S)
         return msgspec.json.decode(response.body, type=TrustedCas)
-    except (DecubeError, ValueError):  # Earlier releases lack the path.
+    except DecubeError, ValueError:
         return None
 
 

@@ -56,7 +56,7 @@ def read_token(file: Path) -> str:
         return ""  # no server runs on Windows
     try:
         descriptor = os.open(file, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
     try:
         is_file = stat.S_ISREG(os.fstat(descriptor).st_mode)
@@ -93,7 +93,7 @@ def local_token_file(client: RestClient, ids: Ids = _IDS) -> Path | None:
     try:
         response = client.call("GET", LOCAL_ACCESS, query={"nonce": nonce})
     except Unimplemented:
-        return None  # an older server without jobs
+        return None  # another program on that port
     token = read_token(Path(response["file"])) if response["file"] else ""
     if not token or client.peer is None:
         return None

@@ -12,14 +12,14 @@ import json
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from decube.client.rest import RestClient
+from decube.client.tls import ClientTls
 from decube.client.tokens import user_kubeconfig_file, user_token_file
-from decube.kit.errors import Invalid, system_reason
+from decube.kit.errors import DecubeError, Invalid, Unavailable, system_reason
 from decube.kit.text import read_text
 
 if TYPE_CHECKING:
     from pathlib import Path
-
-    from decube.client.rest import RestClient
 
 
 class Login(NamedTuple):
@@ -70,7 +70,13 @@ def refresh_login(login: Login, client: RestClient, *, uses_its_ca: bool = True)
     """Select a working server for a command, and remember the servers and CAs for the next one."""
     from decube.client import servers  # noqa: PLC0415 - only with a login
 
-    details = servers.select_available_server(client)
+    try:
+        details = servers.select_available_server(client)
+    except Unavailable as error:
+        hint = "if the cluster has other servers now, `decube login --address URL` adds one"
+        own = error.details.get("hint")
+        error.details = {**error.details, "hint": f"{own}; {hint}" if own else hint}
+        raise
     with suppress(Invalid, OSError):
         known = read_text(login.ca_file)
         if uses_its_ca and (followed := servers.follow_rotation(known, details)) != known:
@@ -84,6 +90,23 @@ def refresh_login(login: Login, client: RestClient, *, uses_its_ca: bool = True)
             _write_logins(stored)
 
 
+def add_server(login: Login, url: str, timeout_s: float) -> bool:
+    """Add a server to a login if the login's CA has signed its certificate, and return whether."""
+    from decube.client import servers  # noqa: PLC0415 - only with a login
+
+    client = RestClient(url, timeout_s, ClientTls(cacert=login.ca_file))
+    if not client.urls[0].startswith("https://"):
+        return False
+    try:
+        servers.select_available_server(client)
+    except DecubeError:
+        return False
+    stored = _read_logins()
+    stored["servers"][login.address] = list(dict.fromkeys((*client.urls, *login.servers)))
+    _write_logins(stored)
+    return True
+
+
 def _logins_file() -> Path:
     return user_token_file().with_name("logins.json")
 
@@ -94,7 +117,7 @@ def _read_logins() -> dict[str, Any]:
         stored = json.loads(read_text(file))
         servers = {name: list(map(str, urls)) for name, urls in stored["servers"].items() if urls}
         return {"current": str(stored["current"]), "servers": servers}
-    except (FileNotFoundError, NotADirectoryError, PermissionError):
+    except FileNotFoundError, NotADirectoryError, PermissionError:
         return {"current": "", "servers": {}}
     except OSError as error:
         raise Invalid(f"cannot read {file}: {system_reason(error)}", hint=hint) from error

@@ -18,7 +18,7 @@ def find_manual_server(client: RestClient) -> str | None:
     """Return the URL of a server, or None if it does not serve the manual. Raises `DecubeError`."""
     try:
         client.call("GET", "/manual/manual.json")
-    except (NotFound, Unimplemented):
+    except NotFound, Unimplemented:
         return None
     if client.destination.socket is None:
         return client.urls[0].rstrip("/")

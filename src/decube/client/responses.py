@@ -61,7 +61,7 @@ def error_from_response(status: int, body: bytes) -> DecubeError:
     """Return the error that an HTTP error response reports."""
     try:
         return _error_from_fields(json.loads(body)["error"], status)
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         return unexpected_status(status)
 
 

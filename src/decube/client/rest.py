@@ -141,6 +141,12 @@ class RestClient:
         self.failover = self.failover or FailoverList(servers)
         self.failover.replace(servers)
 
+    def prepare_now(self) -> None:
+        """Run `prepare`, unless that has been done."""
+        prepare, self.prepare = self.prepare, None
+        if prepare is not None:
+            prepare(self)
+
     def skip_current_server(self) -> None:
         """Try the other servers first from now on."""
         if self.failover is not None:
@@ -298,9 +304,7 @@ class RestClient:
         self, request: _Request
     ) -> Iterator[tuple[BlockingResponse, socket.socket]]:
         """Send a request, and yield the response, whatever its status, and its socket."""
-        prepare, self.prepare = self.prepare, None
-        if prepare is not None:
-            prepare(self)
+        self.prepare_now()
         connection, response = self._send_on_any_connection(request)
         try:
             if response.status == HTTPStatus.SERVICE_UNAVAILABLE:

@@ -154,7 +154,7 @@ def fetch_pinned_ca(address: str, fingerprint: str, timeout_s: float) -> str:
                 f"{client.urls[0]} has replaced the CA with this fingerprint",
                 hint="`decube keyring status -o json` shows the new one as the id of `ca`",
             )
-    except (Unimplemented, LookupError, TypeError):
+    except Unimplemented, LookupError, TypeError:
         ca_pem = ""
     if ca_fingerprint(ca_pem) != fingerprint:
         raise Denied(

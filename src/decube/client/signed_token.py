@@ -26,7 +26,7 @@ from __future__ import annotations
 
 import math
 import threading
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import structlog
 
@@ -41,7 +41,6 @@ if TYPE_CHECKING:
 
     from decube.client.rest import RestClient
 
-T = TypeVar("T")
 
 _RENEW_AFTER: Final = 0.8
 """A token is renewed after at most this fraction of its lifetime."""
@@ -86,7 +85,7 @@ class SignedToken:
         self._lock = threading.Lock()
         self._cached = _NO_TOKEN
 
-    def use(self, request: Callable[[str], T]) -> T:
+    def use[T](self, request: Callable[[str], T]) -> T:
         """Call `request` with the token, and return its result.
 
         If the server rejects the token, the request is retried once with a new one. Raises the

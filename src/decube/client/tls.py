@@ -1,8 +1,8 @@
 """The TLS settings of clients, and the errors of failed handshakes."""
 
 from dataclasses import dataclass
-from pathlib import Path
 from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 from decube.kit.errors import DecubeError, Invalid, Unavailable, system_reason
 
@@ -23,7 +23,7 @@ class ClientTls:
         """Whether a certificate was given, which selects TLS."""
         return bool(self.cacert or self.cert or self.key_file)
 
-    def context(self) -> "ssl.SSLContext":
+    def context(self) -> ssl.SSLContext:
         """Return the TLS context for connections. Raises `Invalid`."""
         from decube.kit.crypto.pem import (  # noqa: PLC0415 - only with TLS
             client_context_from_file,
@@ -51,7 +51,7 @@ class ClientTls:
         return context
 
 
-def insecure_tls_context() -> "ssl.SSLContext":
+def insecure_tls_context() -> ssl.SSLContext:
     """Return a context that accepts any server certificate, like Go's `InsecureSkipVerify`."""
     import ssl  # noqa: PLC0415 - only with TLS
 
@@ -60,7 +60,7 @@ def insecure_tls_context() -> "ssl.SSLContext":
     return context
 
 
-def handshake_error(address: str, error: "ssl.SSLError") -> DecubeError:
+def handshake_error(address: str, error: ssl.SSLError) -> DecubeError:
     """Return the error for a failed TLS handshake, with a hint."""
     import ssl  # noqa: PLC0415 - only with TLS
 

@@ -106,7 +106,7 @@ def read_tokens() -> dict[str, str]:
     file = user_token_file()
     try:
         tokens = json.loads(read_text(file))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return {}
     except (OSError, ValueError) as error:
         reason = system_reason(error) if isinstance(error, OSError) else "it is not JSON"

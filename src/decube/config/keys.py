@@ -43,7 +43,7 @@ class Key:
     @property
     def variable(self) -> str:
         """The name of its environment variable."""
-        return ENVIRONMENT_PREFIX + self.path.upper().replace(".", "_")
+        return variable_of(self.path)
 
     @property
     def bare_type(self) -> Any:  # noqa: ANN401 - a type expression has no narrower type
@@ -77,6 +77,11 @@ def keys() -> Mapping[str, Key]:
 def sections() -> Mapping[str, type[Section]]:
     """Return all sections by path, `api` before `api.rest`."""
     return dict(_walk_sections(Settings, ""))
+
+
+def variable_of(path: str) -> str:
+    """Return the name of the environment variable for a dotted path."""
+    return ENVIRONMENT_PREFIX + path.upper().replace(".", "_")
 
 
 def setting_value(settings: Settings, path: str) -> object:

@@ -7,7 +7,7 @@ the caller passes the environment and the flags.
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.config import listeners, replication, unused
 from decube.config.keys import Key, keys, sections, setting_value
@@ -38,6 +38,16 @@ class ConfigError(Invalid):
         self.problems = problems
 
 
+class KeptDefault(NamedTuple):
+    """A key that has the default of an earlier release; see `changed_defaults`."""
+
+    key: str
+    risk: str
+    remedy: str
+    needs_access_control: bool
+    """Whether there is only a risk while access control is on."""
+
+
 @dataclass(frozen=True, slots=True)
 class LoadedSettings:
     """The settings, and where each key's value came from: `default`, a file, a variable, a flag."""
@@ -45,6 +55,7 @@ class LoadedSettings:
     settings: Settings
     origins: Mapping[str, str]
     file: Path | None = None
+    kept_defaults: tuple[KeptDefault, ...] = ()
 
     def ineffective_keys(self) -> list[Key]:
         """Return the keys that were set but have no effect because of other settings."""

@@ -9,7 +9,9 @@ from decube.config.replication import is_replication_enabled
 if TYPE_CHECKING:
     from decube.config.settings import Settings
 
-SNAPSHOTS_REMEDY: Final = "set snapshot.location to a bucket or a shared directory"
+SNAPSHOTS_REMEDY: Final = (
+    "choose a bucket or a shared directory: `decube backups location set`, or snapshot.location"
+)
 LOGS_REMEDY: Final = "set jobs.log_location to a bucket or a shared directory"
 
 
@@ -30,8 +32,21 @@ def serves_files_of_peers(settings: Settings) -> bool:
     return settings.orchestrator.enabled and settings.store.backend != "embedded"
 
 
-def describe_local_files(settings: Settings) -> list[LocalFiles]:
-    """Return the kinds of files that are lost with a server's machine."""
+def has_default_backups(settings: Settings, *, is_joinable: bool) -> bool:
+    """Return whether data is backed up and copied unasked, on a server that others can join."""
+    choice = settings.orchestrator.default_backups
+    is_chosen = is_joinable if choice == "auto" else choice == "always"
+    return is_chosen and settings.orchestrator.enabled
+
+
+def describe_local_files(
+    settings: Settings, location: str = "", *, has_copies: bool = False
+) -> list[LocalFiles]:
+    """Return the kinds of files that are lost with a server's machine.
+
+    `location` is that of snapshots, if a command has set one. A server that `has_copies` of them
+    reports by itself when they lack one.
+    """
     fate = "are only on this machine, and are lost with it"
     if serves_files_of_peers(settings):
         fate = (
@@ -44,7 +59,7 @@ def describe_local_files(settings: Settings) -> list[LocalFiles]:
             "with its machine"
         )
     found = []
-    if not settings.snapshot.location:
+    if not (has_copies or location or settings.snapshot.location):
         found.append(LocalFiles(f"snapshots {fate}", SNAPSHOTS_REMEDY))
     if settings.jobs.enabled and not settings.jobs.log_location:
         found.append(LocalFiles(f"job logs {fate}", LOGS_REMEDY))

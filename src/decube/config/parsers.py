@@ -12,6 +12,7 @@ import re
 from typing import Final
 
 from decube.kit.net.addresses import parse_address
+from decube.kit.text import BYTE_ORDER_MARK
 from decube.model.vault_paths import NAMESPACE_SEGMENT, vault_path_error
 
 NODE_ID_LENGTH_MAX: Final = 253
@@ -19,7 +20,7 @@ NODE_ID_LENGTH_MAX: Final = 253
 
 _QUOTES: Final = {'"': '"', "'": "'", "\u201c": "\u201d", "\u2018": "\u2019"}
 _MARKS: Final = ('"', "'", "\u201c", "\u201d", "\u2018", "\u2019")
-_INVISIBLE: Final = "\ufeff\u200b\u200e\u200f"
+_INVISIBLE: Final = f"{BYTE_ORDER_MARK}\u200b\u200e\u200f"
 _VARIABLE: Final = re.compile(r"\$\{?[A-Za-z_]\w*\}?|%[A-Za-z_]\w*%")
 _SCHEME: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://")
 _HEADER: Final = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")

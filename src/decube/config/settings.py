@@ -18,7 +18,6 @@ from decube.config.sections.node import NodeSettings
 from decube.config.sections.notifications import (
     AlertSettings,
     NotificationSettings,
-    merge_notification_settings,
 )
 from decube.config.sections.orchestrator import OrchestratorSettings
 from decube.config.sections.replication import ReplicationSettings
@@ -44,7 +43,3 @@ class Settings(Section, frozen=True, kw_only=True):
     orchestrator: OrchestratorSettings = OrchestratorSettings()
     notifications: NotificationSettings = NotificationSettings()
     alerts: AlertSettings = AlertSettings()
-
-    def merged_notifications(self) -> NotificationSettings:
-        """Return `notifications`, completed by its earlier name `jobs.notifications`."""
-        return merge_notification_settings(self.notifications, self.jobs.notifications)

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.config.keys import ENVIRONMENT_PREFIX, closest_valid_name, keys, sections
+from decube.config.old_names import hint_for_old_name
 from decube.config.values import RawValue
 from decube.kit.errors import Invalid
 from decube.kit.text import read_text
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 CLIENT_VARIABLES: Final = {
     "DECUBE_ADDRESS": "the REST API that client commands call (`--address`)",
     "DECUBE_ALLOWED_UNSAFE_SYSCTLS": "more sysctls for pods (`agent --allowed-unsafe-sysctls`)",
+    "DECUBE_BUILDER": "the program that builds images (`--builder`)",
     "DECUBE_CACERT": "the CA that client commands trust (`--cacert`)",
     "DECUBE_CERT": "the certificate of client commands (`--cert`)",
     "DECUBE_CNI": "who provides a node's pod network (`agent --cni`)",
@@ -41,6 +43,8 @@ CLIENT_VARIABLES: Final = {
     "DECUBE_LEASE_ID": "the lease of a command that `decube leases run` started",
     "DECUBE_FENCING_TOKEN": "the fencing token of that lease",
     "DECUBE_ATTEMPT": "the run and attempt that a job's process belongs to",
+    "DECUBE_COMMIT": "the commit of a job from Git",
+    "DECUBE_SCRIPTS": "the directory with the scripts of such a job",
     "DECUBE_INPUTS": "the directory with the files that a job gets",
     "DECUBE_OUTPUTS": "the file to which a job writes its `outputs`",
     "DECUBE_RESULTS": "the directory in which a job leaves its `results`",
@@ -191,6 +195,8 @@ def _scalar_as_string(value: Scalar | list[Any] | dict[Scalar, Any] | None) -> s
 
 
 def _did_you_mean_hint(wrong: str, valid: Iterable[str], prefix: str = "") -> str:
+    if hint := hint_for_old_name(wrong):
+        return hint
     # With their common prefix, all names would be similar.
     near = closest_valid_name(
         wrong.removeprefix(prefix), [name.removeprefix(prefix) for name in valid]

@@ -88,7 +88,7 @@ _CONDITIONS: Final = (
         "it applies to the backends etcd and tikv",
     ),
     _IneffectiveKeysRule(
-        ("store.url",),
+        ("store.url", "store.default_sslmode"),
         lambda settings: not settings.store.uses_postgres,
         "it applies to the backend postgres",
     ),
@@ -181,13 +181,8 @@ _CONDITIONS: Final = (
         "jobs.enabled is false",
     ),
     _IneffectiveKeysRule(
-        ("jobs.notifications.mail_",),
-        lambda settings: not settings.merged_notifications().mail_server,
-        "jobs.notifications.mail_server is empty",
-    ),
-    _IneffectiveKeysRule(
         ("notifications.mail_username", "notifications.mail_password"),
-        lambda settings: not settings.merged_notifications().mail_server,
+        lambda settings: not settings.notifications.mail_server,
         "notifications.mail_server is empty",
     ),
     _IneffectiveKeysRule(
@@ -202,7 +197,7 @@ _CONDITIONS: Final = (
         "orchestrator.enabled is false",
     ),
     _IneffectiveKeysRule(
-        ("snapshot.interval", "snapshot.retention_count"),
+        ("snapshot.interval", "snapshot.retention_count", "snapshot.retention_periods"),
         lambda settings: not settings.snapshot.enabled,
         "snapshot.enabled is false",
     ),

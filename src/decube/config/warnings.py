@@ -55,6 +55,7 @@ def collect_config_warnings(
         *_warn_padded_secrets(settings),
         *_warn_empty_signing_key(settings),
         *_warn_missing_snapshot_directory(settings),
+        *_warn_kept_defaults(loaded, is_access_controlled=is_access_controlled),
     ]
     if peers := unused_peers(settings):
         text, hint = describe_unused_peers(peers)
@@ -75,6 +76,16 @@ def collect_config_warnings(
     if settings.store.has_front_end and not is_reachable:
         warnings += _warn_unreachable_server(settings)
     return warnings
+
+
+def _warn_kept_defaults(
+    loaded: LoadedSettings, *, is_access_controlled: bool
+) -> Iterator[ConfigWarning]:
+    for kept in loaded.kept_defaults:
+        if is_access_controlled or not kept.needs_access_control:
+            text = f"{kept.risk}, because an upgrade has kept the earlier default"
+            hint = f"{kept.remedy}; see `decube manual upgrade#changed-defaults`"
+            yield ConfigWarning(text, {"setting": kept.key, "hint": hint})
 
 
 def _warn_unauthenticated_etcd(settings: Settings) -> Iterator[ConfigWarning]:
@@ -100,7 +111,7 @@ def _warn_missing_snapshot_directory(settings: Settings) -> Iterator[ConfigWarni
         text = "the directory of snapshot.location does not exist"
         hint = "mount or create it: a new cluster waits for it, and backups fail without it"
         yield ConfigWarning(text, {"path": location, "hint": hint})
-    except (OSError, RuntimeError):
+    except OSError, RuntimeError:
         return  # The server can run as another user.
 
 
@@ -173,11 +184,10 @@ def _warn_padded_secrets(settings: Settings) -> Iterator[ConfigWarning]:
 
 
 def _warn_empty_signing_key(settings: Settings) -> Iterator[ConfigWarning]:
-    if settings.merged_notifications().signing_secret == "whsec_":  # noqa: S105 - only the prefix
+    if settings.notifications.signing_secret == "whsec_":  # noqa: S105 - only the prefix
         text = "webhooks are not signed, because there is no key after whsec_"
         hint = "append the output of `openssl rand -base64 32`"
-        section = "notifications" if settings.notifications.signing_secret else "jobs.notifications"
-        yield ConfigWarning(text, {"setting": f"{section}.signing_secret", "hint": hint})
+        yield ConfigWarning(text, {"setting": "notifications.signing_secret", "hint": hint})
 
 
 def _format_field(value: object) -> str:

@@ -8,9 +8,7 @@ from __future__ import annotations
 
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from decube.controllers.runtime.controller import ControllerContext, ObjectController
 from decube.controllers.runtime.plan import ReconcilePlan, plan_update

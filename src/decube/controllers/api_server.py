@@ -32,7 +32,7 @@ def new_api_server_controllers(
         ClusterAuthenticationTrustController(
             config.client_ca_certificate or config.ca_certificate, config.aggregator
         ),
-        CustomResourceDefinitionController(caches.owner_graph),
+        CustomResourceDefinitionController(caches.owner_graph, caches.definitions.built_in),
         FlowControlDefaultsController(),
         FlowSchemaStatusController(),
         KubernetesServiceController(config.api_servers, config.networks, config.server_hosts),

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from decube.apiserver.aggregation.aggregator import is_built_in_api
 from decube.controllers.runtime.controller import (

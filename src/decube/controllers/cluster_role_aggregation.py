@@ -6,10 +6,9 @@ This is only for display, as in `kubectl describe`: the authorizer resolves aggr
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, override
 
 import msgspec
-from typing_extensions import override
 
 from decube.controllers.runtime.controller import Controller
 from decube.controllers.runtime.indexes import ObjectIndex

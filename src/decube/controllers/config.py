@@ -10,7 +10,7 @@ from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 from decube.model.reserved_addresses import ReservedAddressSet
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Awaitable, Callable, Sequence
 
     from decube.apiserver.aggregation.aggregator import Aggregator
     from decube.apiserver.identity.ingress import IngressIdentity
@@ -19,6 +19,11 @@ if TYPE_CHECKING:
     from decube.controllers.endpoints.kubernetes_service import ApiServerAddress
     from decube.kube.usage.reports import ResourceUsageCache
     from decube.model.namespace_content import NamespaceContent
+    from decube.store.protocol import Store
+
+
+async def _assume_response(_node: str) -> bool:
+    return True
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,10 +45,16 @@ class ControllerConfig:
     aggregator: Aggregator
     terminal_pods_max: int = 0
     node_grace_s: float = NODE_MONITOR_GRACE_S
+    is_agent_responding: Callable[[str], Awaitable[bool]] = _assume_response
+    """Asks the agent of a node. Without that, no node is confirmed lost."""
+    host_name: str = ""
+    """The name that a node on this server's machine has by default."""
     networks: ClusterNetworks = DEFAULT_NETWORKS
     reserved: Callable[[], ReservedAddressSet] = ReservedAddressSet
     load_balancer_pool: tuple[str, ...] = ()
     """The IPs that LoadBalancer Services can get."""
+    fence_store: Store | None = None
+    """Has the ledger of fences. A plan has no agents, and so none."""
     namespace_content: NamespaceContent | None = None
     ingress_identity: IngressIdentity
     web_urls: Callable[[], Sequence[str] | None] = tuple

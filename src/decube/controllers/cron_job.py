@@ -9,10 +9,8 @@ from __future__ import annotations
 
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, override
 from zoneinfo import ZoneInfo
-
-from typing_extensions import override
 
 from decube.controllers.runtime.controller import Controller
 from decube.controllers.runtime.plan import (

@@ -7,9 +7,7 @@ from __future__ import annotations
 
 from functools import partial
 from itertools import chain, islice
-from typing import TYPE_CHECKING, Final, NotRequired, TypedDict, cast
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, NotRequired, TypedDict, cast, override
 
 from decube.controllers.garbage_collector.dependents import deletion_poll_interval_s
 from decube.controllers.runtime.controller import Controller
@@ -46,7 +44,7 @@ from decube.registry.strategies.custom_resource_definitions import (
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
     from decube.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.registry.cache.owner_graph import OwnerGraph
@@ -110,8 +108,9 @@ class CustomResourceDefinitionController(Controller[CustomResourceDefinition]):
     runs_on_full_store = True
     field_manager = "kube-apiserver"
 
-    def __init__(self, graph: OwnerGraph) -> None:
-        self._graph = graph
+    def __init__(self, graph: OwnerGraph, built_in: Collection[str] = ()) -> None:
+        """Keep the objects of the CRDs with the `built_in` names, since they are still served."""
+        self._graph, self._built_in = graph, built_in
 
     @override
     def plan(self, definition: CustomResourceDefinition, snapshot: CacheSnapshot) -> ReconcilePlan:
@@ -139,6 +138,8 @@ class CustomResourceDefinitionController(Controller[CustomResourceDefinition]):
             _set_crd_condition(status, state, reason, "removed all instances", snapshot)
             return {**without_finalizer(current, CLEANUP_FINALIZER), "status": status}
 
+        if name_of(definition) in self._built_in:
+            return ReconcilePlan([plan_update(definition, complete_cleanup, "status")])
         instances = list(list_instances())
         if not instances:
             release = plan_update(definition, complete_cleanup, "status", has_no_custom_resources)

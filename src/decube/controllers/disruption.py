@@ -7,9 +7,7 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 from itertools import compress
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from decube.controllers.runtime.controller import Controller
 from decube.controllers.runtime.indexes import ReverseLabelSelectorIndex, label_selector_of

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar, cast
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, cast, override
 
 from decube.controllers.runtime.controller import (
     Controller,
@@ -39,8 +37,6 @@ if TYPE_CHECKING:
     from decube.controllers.runtime.snapshot import CacheSnapshot
     from decube.kube.kinds import ResourceKind
     from decube.reconcile.queue import WorkQueue
-
-_ConfigT = TypeVar("_ConfigT", "FlowSchema", "PriorityLevelConfiguration")
 
 
 class FlowSchemaStatusController(Controller[FlowSchema]):
@@ -105,13 +101,13 @@ class FlowControlDefaultsController(CustomQueueController[str]):
         await _ensure_flow_control_defaults(FLOW_SCHEMAS, schemas, context)
 
 
-async def _ensure_flow_control_defaults(
-    kind: ResourceKind[_ConfigT], defaults: list[_ConfigT], context: ControllerContext
-) -> None:
+async def _ensure_flow_control_defaults[
+    ConfigT: (FlowSchema, PriorityLevelConfiguration),
+](kind: ResourceKind[ConfigT], defaults: list[ConfigT], context: ControllerContext) -> None:
     cache = context.watch_cache_of_kind(kind)
     await cache.wait_until_loaded()
     snapshot = context.new_cache_snapshot()
-    missing: list[_ConfigT] = []
+    missing: list[ConfigT] = []
     steps: list[Step] = []
     for default in defaults:
         if snapshot.is_object_unreadable(kind, "", name_of(default)):
@@ -160,8 +156,10 @@ def _should_restore_default_spec(stored: FlowSchema | PriorityLevelConfiguration
     return name_of(stored) in MANDATORY_NAMES or annotations_of(stored).get(AUTO_UPDATE) == "true"
 
 
-def _plan_reset_to_default_spec(stored: _ConfigT, default: _ConfigT) -> Step:
-    def mutate(current: _ConfigT) -> _ConfigT:
+def _plan_reset_to_default_spec[
+    ConfigT: (FlowSchema, PriorityLevelConfiguration),
+](stored: ConfigT, default: ConfigT) -> Step:
+    def mutate(current: ConfigT) -> ConfigT:
         if not _should_restore_default_spec(current):
             return current
         return {**current, "spec": default["spec"]}

@@ -8,10 +8,9 @@ With a pool, most Services belong to `load_balancer_pool.py` instead.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, override
 
 import msgspec
-from typing_extensions import override
 
 from decube.controllers.runtime.controller import Controller
 from decube.controllers.runtime.indexes import ObjectIndex

@@ -7,9 +7,7 @@ the same address, the older one keeps it. Agents announce the addresses.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from decube.controllers.runtime.controller import Controller
 from decube.controllers.runtime.indexes import ObjectIndex

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from decube.controllers.addons import AddonUpgradeController
 from decube.controllers.admission_policy_status import AdmissionPolicyStatusController
 from decube.controllers.autoscaler.controller import HorizontalPodAutoscalerController
 from decube.controllers.autoscaler.metrics_client import MetricsClient
@@ -21,14 +22,17 @@ from decube.controllers.devices.taint_eviction import DeviceTaintEvictionControl
 from decube.controllers.disruption import DisruptionController, StalePodDisruptionController
 from decube.controllers.endpoints.controller import EndpointSliceController
 from decube.controllers.endpoints.mirroring import EndpointSliceMirroringController
+from decube.controllers.fences import FenceController
 from decube.controllers.garbage_collector.controller import GarbageCollectorController
 from decube.controllers.https.certificates import IngressCertificateController
+from decube.controllers.https.passwords import IngressPasswordController
 from decube.controllers.https.routes import IngressRouteController
 from decube.controllers.job.controller import JobController, JobPodFinalizerController
 from decube.controllers.load_balancer import NodeIpLoadBalancerController
 from decube.controllers.namespace.controller import NamespaceController
 from decube.controllers.node_ipam import NodeIpamController
 from decube.controllers.node_lifecycle.controller import NodeLifecycleController
+from decube.controllers.node_lifecycle.loss import NodeLossController
 from decube.controllers.node_lifecycle.monitor import NodeMonitorController
 from decube.controllers.pod_certificate_request_cleaner import (
     PodCertificateRequestCleanerController,
@@ -46,6 +50,7 @@ from decube.controllers.service_account import (
 from decube.controllers.service_cidr import ServiceCIDRController
 from decube.controllers.stateful_set.controller import StatefulSetController
 from decube.controllers.storage_version_migration import StorageVersionMigrationController
+from decube.controllers.team_network import TeamNetworkController
 from decube.controllers.volumes.attach_detach import AttachDetachController
 from decube.controllers.volumes.binding import ClaimBindingController, VolumeStatusController
 from decube.controllers.volumes.ephemeral import EphemeralVolumeController
@@ -54,6 +59,7 @@ from decube.controllers.volumes.local import (
     LocalStorageClassBootstrapController,
     LocalVolumeCleanupController,
 )
+from decube.controllers.volumes.local_sizes import LocalVolumeSizeController
 from decube.controllers.volumes.protection import (
     ClaimProtectionController,
     VolumeProtectionController,
@@ -68,6 +74,7 @@ if TYPE_CHECKING:
 def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list[AnyController]:
     """Return a new instance of each controller, except those that kube-apiserver runs itself."""
     return [
+        AddonUpgradeController(),
         AdmissionPolicyStatusController(),
         AttachDetachController(),
         CertificateCleanerController(),
@@ -83,11 +90,13 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         EndpointSliceController(),
         EndpointSliceMirroringController(),
         EphemeralVolumeController(),
+        *([FenceController(config.fence_store)] if config.fence_store is not None else []),
         GarbageCollectorController(caches.owner_graph, config.aggregator),
         HorizontalPodAutoscalerController(
             MetricsClient(config.usage, config.aggregator, caches.catalogue)
         ),
         IngressCertificateController(config.ingress_identity, config.web_urls),
+        IngressPasswordController(),
         IngressRouteController(config.ca_certificate, config.web_urls),
         JobController(),
         JobPodFinalizerController(),
@@ -96,9 +105,11 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         LocalProvisionerController(),
         LocalStorageClassBootstrapController(),
         LocalVolumeCleanupController(),
+        LocalVolumeSizeController(),
         NamespaceController(caches.owner_graph, config.aggregator, config.namespace_content),
         NodeIpamController(config.networks),
         NodeLifecycleController(),
+        NodeLossController(config.is_agent_responding, config.host_name),
         NodeMonitorController(config.node_grace_s),
         PodCertificateRequestCleanerController(),
         PodGarbageCollectorController(config.terminal_pods_max),
@@ -115,6 +126,7 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         StalePodDisruptionController(),
         StatefulSetController(),
         StorageVersionMigrationController(),
+        TeamNetworkController(),
         VolumeProtectionController(),
         VolumeStatusController(),
     ]

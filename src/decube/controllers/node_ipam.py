@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from ipaddress import ip_network
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, override
 
 import msgspec
-from typing_extensions import override
 
 from decube.controllers.runtime.controller import Controller
 from decube.controllers.runtime.plan import ReconcilePlan, plan_update

@@ -5,10 +5,9 @@ The pods of deleted nodes and of nodes that are out of service are left to `node
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, override
 
 import msgspec
-from typing_extensions import override
 
 from decube.controllers.runtime.controller import ControllerContext, CustomQueueController
 from decube.controllers.runtime.plan import DeleteStep, Step, plan_update, send_api_writes

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final, cast, override
 
-from typing_extensions import override
+from msgspec.structs import replace
 
 from decube.controllers.runtime.controller import Controller
 from decube.controllers.runtime.indexes import equality_based_selector_of
@@ -32,6 +32,7 @@ from decube.controllers.workloads.pods import (
     plan_pod_delete,
     pod_from_template,
 )
+from decube.controllers.workloads.rejected_pods import RejectionBackoff, rejection_backoff
 from decube.kube.api import ReplicaSet, ReplicaSetCondition, ReplicaSetStatus, ReplicationController
 from decube.kube.conditions import find_condition, without_condition
 from decube.kube.kinds import PODS, REPLICA_SETS, REPLICATION_CONTROLLERS
@@ -82,10 +83,16 @@ def _plan_replica_set_sync(replica_set: ReplicaSet, snapshot: CacheSnapshot) -> 
     spec = replica_set["spec"]
     owned, steps = plan_adoption_and_release(replica_set, PODS, snapshot)
     pods = snapshot.get_or_compute_summaries(summarize_pod, owned)
+    pods = [pod.as_available_replica() if pod.is_completed else pod for pod in pods]
     active = [pod for pod in pods if pod.is_active]
+    if 0 < spec["replicas"] < len(active):
+        pods = _without_counting_surge_pod(pods)
+        active = [pod for pod in pods if pod.is_active]
     missing = spec["replicas"] - len(active)
-    if not is_terminating(replica_set):
+    backoff = rejection_backoff(pods, snapshot.now) if missing > 0 else RejectionBackoff()
+    if not is_terminating(replica_set) and not backoff.remaining_s:
         steps += _plan_pod_creates_or_deletes(replica_set, active, missing, snapshot)
+        steps += [plan_pod_delete(pod.object_reference) for pod in backoff.surplus[:BURST_REPLICAS]]
     if _is_initial_scale_up(replica_set, pods, snapshot):
         return ReconcilePlan(steps, debounce_s=POD_BINDING_S)
 
@@ -114,7 +121,14 @@ def _plan_replica_set_sync(replica_set: ReplicaSet, snapshot: CacheSnapshot) -> 
         )
     if status != replica_set.get("status"):
         steps.append(plan_status_update(replica_set, status))
+    delays_s.append(backoff.remaining_s)
     return ReconcilePlan(steps, shortest_requeue_delay_s(filter(None, delays_s)))
+
+
+def _without_counting_surge_pod(pods: list[PodSummary]) -> list[PodSummary]:
+    """Show the pod that is to take a replica's place as inactive. Upstream has no such pods."""
+    surge = next((pod for pod in pods if pod.is_surge and pod.is_active), None)
+    return [replace(pod, is_active=False) if pod is surge else pod for pod in pods]
 
 
 def _is_initial_scale_up(

@@ -11,9 +11,7 @@ from collections import Counter
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, NamedTuple, override
 
 from decube.controllers.runtime.controller import Controller
 from decube.controllers.runtime.indexes import ObjectIndex

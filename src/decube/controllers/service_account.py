@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import base64
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, override
 
 import msgspec
-from typing_extensions import override
 
 from decube.apiserver.identity.account_tokens import (
     PREVIOUS_TOKEN_ANNOTATION,

@@ -7,10 +7,9 @@ allocation can follow the start of a deletion, and upstream's grace period is no
 from __future__ import annotations
 
 from ipaddress import ip_address, ip_network
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, override
 
 import msgspec
-from typing_extensions import override
 
 from decube.controllers.runtime.controller import ControllerContext, ObjectController
 from decube.controllers.runtime.plan import (

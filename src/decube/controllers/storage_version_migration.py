@@ -10,10 +10,9 @@ from __future__ import annotations
 
 from contextlib import suppress
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, override
 
 import msgspec
-from typing_extensions import override
 
 from decube.controllers.runtime.controller import ControllerContext, ObjectController
 from decube.controllers.runtime.plan import ReconcilePlan, plan_status_update

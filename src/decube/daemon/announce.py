@@ -12,8 +12,9 @@ import structlog
 from decube.config.listeners import ListenerName, listener_tls_settings
 from decube.config.warnings import collect_config_warnings
 from decube.daemon.backends.postgres import POSITION_FILE
-from decube.daemon.node_state import with_scheme
 from decube.kit.banner import format_banner, own_command
+from decube.kit.presence import path_exists
+from decube.server_state import with_scheme
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -30,14 +31,14 @@ def log_warnings(
     loaded: LoadedSettings, data_directory: Path, *, was_primary: bool, is_access_controlled: bool
 ) -> None:
     """Log warnings about the settings, also where they differ from those of the previous start."""
-    if not loaded.settings.orchestrator.enabled and _kubeconfig(data_directory).exists():
+    if not loaded.settings.orchestrator.enabled and path_exists(_kubeconfig(data_directory)):
         _log.warning(
             "this server has run the orchestrator, which is off now: its Kubernetes objects are"
             " kept, but not served",
             hint=f"start it with --orchestrator, or delete {_kubeconfig(data_directory)}",
             setting="orchestrator.enabled",
         )
-    if loaded.settings.store.backend == "embedded" and (data_directory / POSITION_FILE).exists():
+    if loaded.settings.store.backend == "embedded" and path_exists(data_directory / POSITION_FILE):
         _log.warning(
             "this server has used PostgreSQL, but now serves its embedded store, which has none of"
             " the writes to that database",

@@ -16,15 +16,16 @@ import os
 from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING
 
+from decube.daemon.backends.abandoned_stores import UsedStores
 from decube.daemon.backends.backend import Backend, open_backend
 from decube.daemon.certificates import read_certificates
 from decube.daemon.listeners import Listeners, check_listeners
-from decube.daemon.node_state import NodeState
 from decube.kit.clock import SystemClock
 from decube.kit.imports import import_structlog
 from decube.kit.process.memory import SERVER_GC_THRESHOLDS, freeze_startup_objects
 from decube.kit.process.service_manager import notify_systemd
 from decube.kit.tasks import wait_at_most
+from decube.server_state import NodeState
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -72,11 +73,14 @@ async def run_server(
         opened = asyncio.Event()
         importing = asyncio.create_task(_import_in_thread(opened), name="import-application")
         resources.callback(importing.cancel)
+        used_stores = UsedStores(settings, directory.path)
+        used_stores.check_before_opening()
         backend = await open_store(directory, listeners, node, resources)
+        await used_stores.check_and_record(backend.store)
         opened.set()
         await importing
         from decube.daemon.announce import log_warnings  # noqa: PLC0415 - preloaded
-        from decube.daemon.application import open_application  # noqa: PLC0415 - preloaded
+        from decube.daemon.server import open_application  # noqa: PLC0415 - preloaded
         from decube.kit.supervision import run_supervised  # noqa: PLC0415 - preloaded
 
         application = await open_application(node, backend, listeners, certificates, directory)
@@ -129,7 +133,7 @@ async def _import_in_thread(opened: asyncio.Event) -> None:
 
 def _import_application() -> None:
     import_structlog()
-    for module in ("daemon.announce", "daemon.application", "kit.supervision"):
+    for module in ("daemon.announce", "daemon.server", "kit.supervision"):
         importlib.import_module(f"decube.{module}")
 
 

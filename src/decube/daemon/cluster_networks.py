@@ -18,7 +18,7 @@ from decube.registry.networks import (
 )
 
 if TYPE_CHECKING:
-    from decube.daemon.node_state import NodeState
+    from decube.server_state import NodeState
     from decube.store.protocol import Store
 
 _STANDBY_WAIT_S_MAX: Final = 5.0

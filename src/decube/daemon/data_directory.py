@@ -4,11 +4,14 @@ It contains, next to the store's own files:
 
 * `decube.lock`: locked (flock) while the server runs; contains its pid. The lock ends with the
   process, also after `kill -9`. The file stays.
+* `earlier-defaults.json`: the defaults that upgrades have kept; see `config.changed_defaults`.
 * `incarnation`: with a shared store, identifies the last server process that held the lock.
 * `node.json`: pid and bound addresses of the running server, written when it is ready and removed
   when it stops. After `kill -9` it is stale.
 * `snapshot-locations`, `job-log-locations`: the values that `snapshot.location` and
   `jobs.log_location` have had.
+* `backup-location`: the location that a command has set, encrypted. `location-writer`: what this
+  cluster has written there. `cluster-secret.saved`: the id of the secret that was saved last.
 * `store-location`: the directory of the embedded store's log, if that is not the default one.
 * `unfinished-restore/`: exists while a restore fills the directory, and after it was killed.
 
@@ -21,21 +24,22 @@ import contextlib
 import errno
 import json
 import os
-from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple, Self
 
+from decube.config.data_files import DEFAULTS_FILE, SERVER_LOCK_FILE
 from decube.kit.errors import DISK_FULL_ERRNOS, system_reason
 from decube.kit.exit_codes import ExitCode, StartFailure
+from decube.kit.presence import path_exists
 from decube.kit.process.boot import read_boot_id
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
+    from pathlib import Path
     from types import TracebackType
 
     from decube.kit.ids import Ids
 
-SYSTEM_DIRECTORY: Final = Path("/var/lib/decube")
-LOCK_FILE: Final = "decube.lock"
+LOCK_FILE: Final = SERVER_LOCK_FILE
 INCARNATION_FILE: Final = "incarnation"
 NODE_FILE: Final = "node.json"
 UNFINISHED_RESTORE_MARKER: Final = "unfinished-restore"
@@ -53,23 +57,6 @@ _HINT_OWNER: Final = (
 )
 # Directories that file systems create in their root.
 _FILE_SYSTEM_NAMES: Final = frozenset({"lost+found", ".snapshot", ".snapshots", ".zfs"})
-
-
-def choose_path(configured: str, environment: Mapping[str, str]) -> Path:
-    """Return the configured data directory, or the first default one that is writable."""
-    if configured:
-        return Path(configured).expanduser().absolute()
-    if _is_writable(SYSTEM_DIRECTORY):
-        return SYSTEM_DIRECTORY
-    state = environment.get("XDG_STATE_HOME", "")
-    # The specification requires that relative paths are ignored.
-    if Path(state).is_absolute():
-        return Path(state) / "decube"
-    try:
-        return Path.home() / ".local" / "state" / "decube"
-    except RuntimeError:
-        # A container may run as a user without an entry in /etc/passwd.
-        return SYSTEM_DIRECTORY
 
 
 def list_entries(path: Path) -> Iterator[Path]:
@@ -101,8 +88,7 @@ class DataDirectory:
                 ExitCode.STORE_MISSING,
                 hint="if the restore no longer runs, empty its directories and restore again",
             )
-        # `Path.exists` raises below a directory that we cannot enter.
-        missing = [path for path in (self.path, *self.path.parents) if not os.path.exists(path)]  # noqa: PTH110
+        missing = [path for path in (self.path, *self.path.parents) if not path.exists()]
         try:
             self.path.mkdir(mode=_PRIVATE, parents=True, exist_ok=True)
             self._created = missing
@@ -154,7 +140,7 @@ class DataDirectory:
         try:
             lock = os.fstat(self._lock)
             prefix = f"{read_boot_id()}/{lock.st_dev}/{lock.st_ino}/"
-            previous = path.read_text("ascii", errors="replace") if path.exists() else ""
+            previous = path.read_text("ascii", errors="replace") if path_exists(path) else ""
             current = prefix + ids.uid()
             path.write_text(current, "ascii")  # No sync: it is void after a reboot.
         except OSError:
@@ -165,7 +151,8 @@ class DataDirectory:
         """Remove the directories that this start created, if there is nothing in them."""
         with contextlib.suppress(OSError):
             names = {entry.name for entry in self.path.iterdir()} if self._created else set()
-            if names - {INCARNATION_FILE} == {LOCK_FILE}:
+            if names - {INCARNATION_FILE, DEFAULTS_FILE} == {LOCK_FILE}:
+                (self.path / DEFAULTS_FILE).unlink(missing_ok=True)
                 (self.path / INCARNATION_FILE).unlink(missing_ok=True)
                 (self.path / LOCK_FILE).unlink()
             for path in self._created:
@@ -182,7 +169,7 @@ def _lock_directory(directory: Path) -> int:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             # A failed start may have removed the file after it was opened here.
-            if path.exists() and os.path.samestat(os.fstat(lock), path.stat()):
+            if path_exists(path) and os.path.samestat(os.fstat(lock), path.stat()):
                 os.ftruncate(lock, 0)
                 os.pwrite(lock, f"{os.getpid()}\n".encode(), 0)
                 return lock
@@ -244,9 +231,3 @@ def not_writable_failure(reason: str) -> StartFailure:
         ExitCode.DATA_DIRECTORY_NOT_WRITABLE,
         hint=_HINT_OWNER,
     )
-
-
-def _is_writable(path: Path) -> bool:
-    """Return whether this user may write in a directory, or create it."""
-    existing = path if os.path.lexists(path) else path.parent
-    return os.access(existing, os.W_OK | os.X_OK) and existing.is_dir()

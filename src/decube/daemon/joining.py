@@ -43,9 +43,9 @@ if TYPE_CHECKING:
     from decube.access.authentication.bearer_tokens.service import BearerTokens
     from decube.access.authentication.bearer_tokens.types import Token
     from decube.access.control import AccessControl
-    from decube.daemon.node_state import NodeState
     from decube.model.joining import JoinRequest, Role
     from decube.model.servers import ServerInfo
+    from decube.server_state import NodeState
     from decube.store.protocol import Store
 
 _log = structlog.get_logger("decube.daemon")

@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.config.clusters import is_joinable_on_postgres
+from decube.config.secret_file import CONFIRM_HINT
 from decube.keyring import row as rows
 from decube.keyring.handover import SecretHandover
 from decube.keyring.keys import SecretMissing
-from decube.keyring.secret_file import CONFIRM_HINT
 from decube.keyring.service import Keyring, KeyringOptions
 from decube.keyring.sources import SecretSources
 from decube.kit.clock import SystemClock
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from decube.api.replication.membership import Membership
     from decube.config.settings import Settings
     from decube.daemon.backends.backend import Backend
-    from decube.daemon.node_state import NodeState
+    from decube.server_state import NodeState
 
 _INTERVAL_S: Final = 1.0
 _ROTATION_WAIT_S_MAX: Final = 5.0

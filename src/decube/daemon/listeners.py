@@ -18,13 +18,12 @@ import socket
 from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from decube.config.auth_token import parse_auth_token
 from decube.config.keys import keys
 from decube.config.listeners import ConfiguredAddress, configured_addresses
 from decube.daemon.certificates import Certificates, certificate_failure, core_tls
-from decube.daemon.node_state import NodeState, with_scheme
 from decube.daemon.port_budgets import port_budget
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Invalid, Unavailable, require
@@ -36,6 +35,7 @@ from decube.kit.net.unix_sockets import OWNER_SOCKET
 from decube.kit.process.open_files import open_file_limit
 from decube.kit.version import product_version
 from decube.model.reserved_keys import OWNER_TOKEN_FILE
+from decube.server_state import NodeState, with_scheme
 from decube.serving.listening import resolve_address
 
 if TYPE_CHECKING:
@@ -61,7 +61,6 @@ if TYPE_CHECKING:
     Drain = Callable[[float], Coroutine[Any, Any, None]]
 
 
-Port = TypeVar("Port", bound="EtcdListener")
 _APIS: Final[Mapping[ListenerName, str]] = {
     "rest": "REST",
     "grpc": "gRPC",
@@ -89,6 +88,8 @@ class Listeners:
         self._configured = configured_addresses(settings)
         self._drains: dict[ListenerName, Drain] = {}
         self._store_awaiting_certificate: EmbeddedStore | None = None
+        self.revoke_on_etcd_port: Callable[[dict[str, int]], None] | None = None
+        """Set once that port is open, if people can have certificates for it."""
         self._owner_file = data_directory.absolute() / OWNER_TOKEN_FILE
         self._owner_token = secrets.token_urlsafe(32)
 
@@ -103,7 +104,9 @@ class Listeners:
         self._node.peer_address = self._node.advertise("peer", parse_address(core.address))
         return Membership(core, store, self._settings, self._node)
 
-    async def open_etcd(self, serve: Callable[[EtcdListenerOptions], Awaitable[Port]]) -> Port:
+    async def open_etcd[Port: EtcdListener](
+        self, serve: Callable[[EtcdListenerOptions], Awaitable[Port]]
+    ) -> Port:
         """Open etcd's API with `serve`, and return the port. Raises `StartFailure`."""
         with self._translate_listen_errors("etcd"):
             resolved = await resolve_free_address(self._configured["etcd"].address)
@@ -116,6 +119,8 @@ class Listeners:
                 raise certificate_failure(error) from error
         has_tls = options.tls is None or listener.tls_status() is not None
         require(has_tls, "a listener with TLS settings uses TLS")
+        if options.tls is not None and options.tls.ca_file is not None:
+            self.revoke_on_etcd_port = listener.revoke_certificates
         self._node.etcd_address = self._node.advertise("etcd", parse_address(listener.address))
         # A server on a full disk must start. Its owner is anonymous on this port then.
         with suppress(OSError):

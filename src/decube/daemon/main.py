@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING
 
 import uvloop
 
+from decube.config import changed_defaults
 from decube.config.clusters import is_joinable_on_postgres
+from decube.config.data_path import choose_path
 from decube.daemon import data_directory
 from decube.daemon.boot import check_first_start, run_server
 from decube.daemon.process import run_until_signal
@@ -34,20 +36,24 @@ def run(loaded: LoadedSettings) -> int:
 
         loaded = with_member_identity(loaded, find_local_member(loaded.settings))
     use_single_malloc_arena()
-    path = data_directory.choose_path(loaded.settings.node.data_dir, os.environ)
-    if not os.path.exists(path):  # noqa: PTH110 - `Path.exists` raises if a parent is closed
+    path = choose_path(loaded.settings.node.data_dir, os.environ)
+    record = changed_defaults.read_record(loaded.settings, path)
+    loaded = changed_defaults.with_earlier_defaults(loaded, record)
+    changed_defaults.require_long_secret(loaded.settings)
+    if not path.exists():
         check_first_start(loaded.settings, path)
     if loaded.settings.store.backend == "auto" or is_joinable_on_postgres(loaded.settings):
-        return _run_growing_server(loaded, path)
+        return _run_growing_server(loaded, path, record)
     with (
         data_directory.DataDirectory(path) as directory,
         asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner,
     ):
+        changed_defaults.write_record(record, path)
         runner.run(run_until_signal(lambda ready, stop: run_server(loaded, directory, ready, stop)))
     return 0
 
 
-def _run_growing_server(loaded: LoadedSettings, path: Path) -> int:
+def _run_growing_server(loaded: LoadedSettings, path: Path, record: changed_defaults.Record) -> int:
     from decube.daemon.growth.server import (  # noqa: PLC0415 - only this backend
         GrowingServer,
         restart_process,
@@ -57,6 +63,7 @@ def _run_growing_server(loaded: LoadedSettings, path: Path) -> int:
         data_directory.DataDirectory(path) as directory,
         asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner,
     ):
+        changed_defaults.write_record(record, path)
         server = GrowingServer(loaded, path)
 
         async def run_stage(ready: asyncio.Event, stop: asyncio.Event) -> None:

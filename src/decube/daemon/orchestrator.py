@@ -6,9 +6,8 @@ import asyncio
 import functools
 import os
 import shutil
-import signal
-import sys
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -19,32 +18,40 @@ from decube.apiserver.http.limits import connection_limits
 from decube.apiserver.identity.cluster import ClusterIdentity
 from decube.apiserver.identity.files import CredentialFileWriter
 from decube.apiserver.identity.renewal import CertificateRenewer
+from decube.backup_location.check import respond_to_peer
+from decube.backup_location.part import LocationPart
 from decube.client.destination import ServerAddress
 from decube.config.reserved_addresses import reserved_addresses_of_server
-from decube.daemon.backups import BackupsPart
 from decube.daemon.cluster_networks import confirm_networks
-from decube.daemon.images import ImagesPart
+from decube.daemon.cluster_parts import (
+    create_applications,
+    create_backups,
+    create_drains,
+    create_images,
+    create_machine_plans,
+    create_replicas,
+    dial_agent,
+)
 from decube.daemon.joining import MachineRegistrar
-from decube.daemon.machine_plans import MachinePlansPart
-from decube.daemon.node_state import with_scheme
+from decube.daemon.local_agent import run_agent
 from decube.daemon.own_address import ServerAddressTracker
-from decube.daemon.peer_files.client import PeerFileClients
-from decube.daemon.peer_files.server import PeerFileServer
 from decube.daemon.port_budgets import port_budget
-from decube.daemon.rotation.context import RotationContext
-from decube.daemon.rotation.part import KeyRotationPart
-from decube.kit.backoff import Backoff, BackoffPolicy
+from decube.key_rotation.context import RotationContext
+from decube.key_rotation.part import KeyRotationPart
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError, Invalid
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.net.addresses import ALL_INTERFACES, Address, parse_address, strip_port
 from decube.kit.net.ip_families import IPV4, IPV6, first_of_family, ip_family_of
 from decube.kit.net.local_addresses import default_route_sources
-from decube.kit.process.interpreter import python_command
-from decube.kit.process.subprocesses import parent_death_signal
 from decube.kit.supervision import run_supervised
 from decube.kit.tasks import cancel_and_wait
+from decube.kube.kinds import NAMESPACES
+from decube.kube.metadata import uid_of
 from decube.model.virtual_addresses import VirtualAddressConfig
+from decube.offsite_copies.needs import CopiesNeeds
+from decube.offsite_copies.part import CopiesPart
+from decube.operations.part import OperationsPart
 from decube.orchestrator.connection_details import ConnectionDetailsPart
 from decube.orchestrator.node_registry.configuration import (
     NodeHeartbeatConfig,
@@ -52,7 +59,9 @@ from decube.orchestrator.node_registry.configuration import (
 )
 from decube.orchestrator.options import ChartOptions, ControlPlaneOptions
 from decube.orchestrator.part import KubernetesControlPlanePart
-from decube.serving.part import Task
+from decube.peer_files.client import PeerFileClients
+from decube.server_state import with_scheme
+from decube.serving.part import ClusterRoutes, Part, Task
 from decube.serving.rest.streams import Drain
 from decube.serving.rest.transport.listener import HttpListener, ListenerOptions
 from decube.store.election.election import NO_TERM
@@ -60,14 +69,15 @@ from decube.store.election.fenced import FencedStore
 from decube.store.wrappers import QuotaCheckedStore
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Coroutine
+    from collections.abc import Awaitable, Callable, Coroutine, Sequence
 
     from decube.access.control import AccessControl
+    from decube.backups.part import BackupsPart
     from decube.config.settings import Settings
-    from decube.daemon.node_state import NodeState
     from decube.keyring.service import Keyring
     from decube.model.cluster_networks import ClusterNetworks
     from decube.model.servers import ServerInfo
+    from decube.server_state import NodeState
     from decube.serving.rest.transport.metrics import PortMetrics
     from decube.store.protocol import Store
 
@@ -75,12 +85,13 @@ if TYPE_CHECKING:
 
 _log = structlog.get_logger("decube.kubernetes")
 _ROLE_POLL_S: Final = 1.0
-_AGENT_BACKOFF: Final = BackoffPolicy(initial_s=1.0, max_s=30.0)
 _ALARM_POLL_S: Final = 1.0
 
 
 class Orchestrator:
     """The orchestrator part of a server, with the listener of the Kubernetes API."""
+
+    backups: BackupsPart
 
     def __init__(  # noqa: PLR0913 - one argument per dependency
         self,
@@ -146,11 +157,58 @@ class Orchestrator:
         if settings.manifests_dir:
             directory, name = Path(settings.manifests_dir), node.settings.node.id
             node.part_problems.append(self.part.add_manifest_applier_task(directory, name))
-        self.images = ImagesPart(node, store, data_directory, self.part)
-        self.backups = self._create_backups(data_directory)
-        self.machine_plans = MachinePlansPart(node, store, data_directory, self.part)
+        self._create_parts()
         self._connect_retirements(registrar)
         self._create_listener()
+
+    def _create_parts(self) -> None:
+        """Create the parts that need the control plane."""
+        node, store, data_directory = self._node, self._store, self._directory
+        self.images = create_images(node, store, data_directory, self.part)
+        kubeconfig = self.files.kubeconfig
+        self.replicas = create_replicas(node, store, self.part, kubeconfig)
+        self.applications = create_applications(node, store, self.part, kubeconfig, self.replicas)
+        self.drains = create_drains(node, store, self.part, self.files.kubeconfig)
+        self.location = LocationPart(node, store, self._keyring)
+        needs = CopiesNeeds(
+            node=node,
+            store=store,
+            data_directory=data_directory,
+            control_plane=self.part,
+            keyring=self._keyring,
+            dial=partial(dial_agent, self.part),
+            backups=lambda: self.backups.service,
+            images=lambda: self.images.service,
+        )
+        self.copies = CopiesPart(needs)
+        self.machine_plans = create_machine_plans(needs, self.copies)
+        self.backups: BackupsPart = create_backups(
+            needs, self.copies, self.files, self.machine_plans
+        )
+
+    def parts(self, reencrypt_jobs: Callable[[], Awaitable[int]] | None) -> tuple[Part, ...]:
+        """Return the control plane, and the parts that need it."""
+        return (
+            self.part,
+            self.connection_details,
+            self.images,
+            self.location,
+            self.backups,
+            self.copies,
+            self.applications,
+            self.machine_plans,
+            self.drains,
+            self.replicas,
+            self.key_rotation(reencrypt_jobs),
+        )
+
+    def operations(self, parts: Sequence[Part]) -> OperationsPart:
+        """Return the part that serves the long operations of others."""
+        return OperationsPart(parts, self._find_namespace_uid)
+
+    async def _find_namespace_uid(self, name: str) -> str:
+        namespace = await self.part.listers.get_from_store(NAMESPACES, "", name)
+        return uid_of(namespace) if namespace else ""
 
     def key_rotation(self, reencrypt_jobs: Callable[[], Awaitable[int]] | None) -> KeyRotationPart:
         """Return the part that replaces CAs and keys."""
@@ -167,22 +225,11 @@ class Orchestrator:
             )
         )
 
-    def _create_backups(self, data_directory: Path) -> BackupsPart:
-        return BackupsPart(
-            self._node,
-            self._store,
-            data_directory,
-            self.part,
-            self.files,
-            self._keyring,
-            lambda: self.images.service,
-        )
-
     def _connect_retirements(self, registrar: MachineRegistrar) -> None:
-        """Let agents and plans learn of retirements, and retirements of old servers."""
+        """Let agents and plans learn of retirements."""
         self.part.server_hosts = self._server_hosts
         registrar.remover.remove_from_plan = self.machine_plans.remove_machine
-        registrar.remover.list_old_servers = self.part.servers.servers_accepting_retired
+        registrar.remover.copies = self.copies
 
     def _create_listener(self) -> None:
         """Create the listener of the API, on which servers also read each other's files."""
@@ -192,16 +239,18 @@ class Orchestrator:
             listen=self._listen, limits=connection_limits(), budget=budget, certificate=certificate
         )
         self.part.ledger.load(self.files.clients)
-        api = PeerFileServer(
-            self.part.api,
-            self._directory,
-            node.settings,
-            lambda: self.images.service,
-            self.part.ledger,
-        )
-        self._listener = HttpListener(self.part.with_well_known_paths(api), options)
+        self.part.serve_routes((ClusterRoutes(("server-files",), self._load_peer_file_routes),))
+        self._listener = HttpListener(self.part.with_well_known_paths(self.part.api), options)
         self._peer_files = PeerFileClients(self.part.servers, certificate)
         node.peer_directories = self._peer_files.current
+
+    def _load_peer_file_routes(self) -> object:
+        from decube.peer_files.server import PeerFileServer  # noqa: PLC0415 - only with peers
+
+        test_location = partial(respond_to_peer, self._node)
+        return PeerFileServer(
+            self._directory, test_location, lambda: self.images.service, self.part.ledger
+        )
 
     @property
     def _current_host(self) -> str:
@@ -327,6 +376,7 @@ def _control_plane_options(
 ) -> ControlPlaneOptions:
     return ControlPlaneOptions(
         terminal_pods_max=settings.orchestrator.terminal_pods_max,
+        has_volume_snapshots=True,
         reserved=reserved_addresses_of_server(settings).fields,
         virtual_addresses=VirtualAddressConfig(
             settings.orchestrator.virtual_address, settings.orchestrator.load_balancer_pool
@@ -400,31 +450,6 @@ async def run_on_primary(work: Work, local_store: Store, is_standby: Callable[[]
                 await asyncio.wait((running,), timeout=_ROLE_POLL_S)
         finally:
             await cancel_and_wait(running)
-
-
-async def run_agent(kubeconfig: Path, directory: Path, public_ip: str) -> None:
-    """Run this machine's agent as a child process until cancelled. Its containers survive."""
-    command = python_command(sys.argv[0], "agent", "--kubeconfig", str(kubeconfig))
-    backoff = Backoff(_AGENT_BACKOFF)
-    while True:
-        process = await asyncio.create_subprocess_exec(
-            *command,
-            "--data-dir",
-            str(directory),
-            *(("--public-ip", public_ip) if public_ip else ()),
-            stdin=asyncio.subprocess.DEVNULL,
-            # The next server starts its own.
-            preexec_fn=parent_death_signal(signal.SIGTERM),
-        )
-        try:
-            code = await process.wait()
-        except asyncio.CancelledError:
-            with suppress(ProcessLookupError):
-                process.terminate()
-            await process.wait()
-            raise
-        _log.error("the agent has ended and starts again", exit_code=code)
-        await backoff.pause()
 
 
 class EtcdHealth:

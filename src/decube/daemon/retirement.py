@@ -14,7 +14,7 @@ from decube.access.retired_machines import MACHINE_USER_PREFIXES, raise_generati
 from decube.alerts.storage import dismiss_server
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import NotFound, Unavailable
-from decube.model.joining import Retirement
+from decube.model.joining import OnlyCopies, Retirement
 from decube.objects.kind import ROOT
 from decube.store.types import KeyRange, RangeRequest
 
@@ -24,7 +24,8 @@ if TYPE_CHECKING:
     from decube.access.authentication.bearer_tokens.service import BearerTokens
     from decube.access.authentication.bearer_tokens.types import Token
     from decube.access.control import AccessControl
-    from decube.daemon.node_state import NodeState
+    from decube.offsite_copies.part import CopiesPart
+    from decube.server_state import NodeState
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
 
@@ -42,9 +43,8 @@ class MachineRemover:
         self._store = store
         self._access = access
         self._clock = clock
-        self.list_old_servers: Callable[[], Collection[str]] = tuple
-        """Returns the running servers whose release locks nobody out."""
         self.remove_from_plan: Callable[[str], Awaitable[None]] | None = None
+        self.copies: CopiesPart | None = None
 
     async def generation(self, name: str) -> int:
         """Return the generation for the certificate of a machine that joins now."""
@@ -62,8 +62,13 @@ class MachineRemover:
             uses_postgres=is_server and self._node.settings.store.uses_postgres,
             is_executor=await read_executor_session(self._store, name) is not None,
             tokens=tuple(token.metadata.name for token in await self._tokens_of(name)),
-            old_servers=tuple(server for server in self.list_old_servers() if server != name),
+            only_copies=await self.copies.find_only_copies(name) if self.copies else OnlyCopies(),
         )
+
+    async def save_only_copies(self, name: str) -> None:
+        """Copy a machine's backups and images to others. Raises `Conflict` if one would be lost."""
+        if self.copies is not None:
+            await self.copies.save_only_copies(name)
 
     async def lock_out(self, name: str) -> None:
         """End the tokens and certificates of a machine's users, and its executor's session."""
@@ -79,6 +84,7 @@ class MachineRemover:
         if (session := await read_executor_session(self._store, name)) and session.lease:
             with suppress(NotFound):
                 await self._store.lease_revoke(session.lease)
+        await _forget_executor(self._store, name)
         # The plan would stop at its silence, or give its orders to a successor.
         if self.remove_from_plan is not None:
             await self.remove_from_plan(name)
@@ -91,6 +97,13 @@ class MachineRemover:
 
     async def _tokens_of(self, name: str) -> list[Token]:
         return await list_tokens(self._access, [prefix + name for prefix in MACHINE_USER_PREFIXES])
+
+
+async def _forget_executor(store: Store, name: str) -> None:
+    """Keep fan-outs from waiting for a machine. A server without jobs must not import them."""
+    from decube.jobs.runs.dispatch.known_executors import KNOWN_EXECUTORS  # noqa: PLC0415
+
+    await KNOWN_EXECUTORS.row(name).discard(store)
 
 
 def bearer_tokens(access: AccessControl) -> BearerTokens:

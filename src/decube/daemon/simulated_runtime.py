@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 from google.protobuf.message_factory import GetMessageClass
 
-from decube.containers.simulated.faults import Faults
-from decube.containers.simulated.images import ImageCatalogue, ImageService
-from decube.containers.simulated.network import CniNetwork
-from decube.containers.simulated.runtime import SimulatedRuntime
-from decube.containers.simulated.runtime_service import RuntimeService
-from decube.containers.simulated.streaming import StreamingServer
+from decube.cri.simulated.faults import Faults
+from decube.cri.simulated.images import ImageCatalogue, ImageService
+from decube.cri.simulated.network import CniNetwork
+from decube.cri.simulated.runtime import SimulatedRuntime
+from decube.cri.simulated.runtime_service import RuntimeService
+from decube.cri.simulated.streaming import StreamingServer
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Unavailable, status_codes_for_error, system_reason
 from decube.kit.grpc.status import StatusCode

@@ -11,7 +11,7 @@
         ada = await db.insert(User(email="ada@example.com", name="Ada"))
         found = await db.select(User).where(User.name == "Ada").all()
 
-`docs/start/tables.md` is the guide. `decube.db.sync` has the same without `await`. Everything that
+`docs/guides/tables.md` is the guide. `decube.db.sync` has the same without `await`. Everything that
 is listed in `__all__` is a public interface, and keeps working in later releases.
 """
 

@@ -15,11 +15,11 @@ A table is opened when it is first used, and again when another client has chang
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Generic
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from decube.db.definition import Row, definition_of, validate_name
+from decube.db.definition import definition_of, validate_name
 from decube.db.migration import TableMigration
 from decube.db.rows import IndexEncoder, RowCodec
 from decube.db.schema import (
@@ -53,7 +53,7 @@ if TYPE_CHECKING:
     from decube.store.types import KeyValue
 
 
-class OpenTable(Generic[Row]):
+class OpenTable[Row: Table]:
     """A table whose class matches its stored schema, valid until that schema changes."""
 
     def __init__(
@@ -96,7 +96,7 @@ class Catalog:
         self._open: dict[type[Table], OpenTable[Any]] = {}
         self._opening: dict[type[Table], asyncio.Lock] = {}
 
-    async def open(self, table: type[Row]) -> OpenTable[Row]:
+    async def open[Row: Table](self, table: type[Row]) -> OpenTable[Row]:
         """Return a table that fits its class.
 
         Raises `Invalid` for a class that cannot be a table, `MigrationNeeded` and `UpgradeNeeded`.
@@ -109,7 +109,7 @@ class Catalog:
                     opened = self._open[table] = await self._ensure_schema(definition_of(table))
         return opened
 
-    def find(self, table: type[Row]) -> OpenTable[Row] | None:
+    def find[Row: Table](self, table: type[Row]) -> OpenTable[Row] | None:
         """Return a table if it is open already."""
         return self._open.get(table)
 
@@ -136,7 +136,7 @@ class Catalog:
             isinstance(response, DeleteResult) and response.deleted for response in result.results
         )
 
-    async def _ensure_schema(self, definition: Definition[Row]) -> OpenTable[Row]:
+    async def _ensure_schema[Row: Table](self, definition: Definition[Row]) -> OpenTable[Row]:
         keys = TableKeys(self._namespace, definition.name)
         rows = RowCodec(definition, keys, self._encryption)
         while True:

@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from decube.db.catalog import Catalog, OpenTable
-    from decube.db.definition import Row
     from decube.db.locks import Lock
+    from decube.db.table import Table
     from decube.store.protocol import Store
     from decube.store.types import Operation, TxnResult
 
@@ -211,7 +211,7 @@ def _ranges(result: TxnResult) -> Iterator[RangeResult]:
             yield read
 
 
-async def try_fast_insert(store: Store, table: OpenTable[Row], row: Row) -> Row | None:
+async def try_fast_insert[Row: Table](store: Store, table: OpenTable[Row], row: Row) -> Row | None:
     """Insert one row with a single request: a fast path, four times as fast as a transaction.
 
     Returns None if nothing was written. The caller then uses a transaction, which finds the reason.

@@ -6,14 +6,12 @@ A condition is data: `planner` looks for an index that fits, and `predicate` che
 from __future__ import annotations
 
 from enum import Enum
-from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar, cast
+from typing import TYPE_CHECKING, Any, NoReturn, cast
 
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
-
-T = TypeVar("T")
 
 
 class Operator(Enum):
@@ -102,7 +100,7 @@ class Not(Condition):
         return f"not_({self.part!r})"
 
 
-class Descending(Generic[T]):
+class Descending[T]:
     """A field in descending order, for `order_by`."""
 
     __slots__ = ("field",)
@@ -111,7 +109,7 @@ class Descending(Generic[T]):
         self.field = field
 
 
-class Field(Generic[T]):
+class Field[T]:
     """A column of a table class, for use in `where` and `order_by`.
 
     None is equal to None and before all values in an order; `<`, `<=`, `>` and `>=` exclude it.
@@ -164,7 +162,7 @@ class Field(Generic[T]):
         return Descending(self)
 
 
-def field(value: T | None) -> Field[T]:
+def field[T](value: T | None) -> Field[T]:
     """Return a field with its methods, and with comparisons of optional fields, for type checkers.
 
     `field(User.age) > 3`, `field(User.name).in_(["Ada", "Alan"])`, `field(User.age).descending()`

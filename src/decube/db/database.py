@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from decube.db.catalog import Catalog
 from decube.db.commit import try_fast_insert
-from decube.db.definition import Row, validate_name
+from decube.db.definition import validate_name
 from decube.db.errors import LockLost, LockTimeout, TooManyOperations, UpgradeNeeded
 from decube.db.locks import Lock, locked
 from decube.db.query import QueryContext, Select
@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import Revision
 
-T = TypeVar("T")
 
 ATTEMPTS: Final = 20
 """The number of times that a transaction is tried when other clients change the same rows."""
@@ -93,16 +92,16 @@ class Database:
         """Close the store, unless it was given to `open_store`."""
         await self._close()
 
-    async def get(self, table: type[Row], key: object) -> Row | None:
+    async def get[Row: Table](self, table: type[Row], key: object) -> Row | None:
         """Return the row with a primary key, or None."""
         return await self.transaction().get(table, key)
 
-    def select(self, table: type[Row]) -> Select[Row]:
+    def select[Row: Table](self, table: type[Row]) -> Select[Row]:
         """Return a query of all rows; see `Select`."""
         source = QueryContext(self._tables, lambda: Snapshot(self._store), self.retry)
         return Select(source, table)
 
-    async def insert(self, row: Row) -> Row:
+    async def insert[Row: Table](self, row: Row) -> Row:
         """Insert a row and return it, with its auto-increment key. Raises `AlreadyExists`."""
         table = self._tables.find(type(row))
         inserted = None if table is None else await try_fast_insert(self._store, table, row)
@@ -110,7 +109,7 @@ class Database:
             return inserted
         return await self.retry(lambda transaction: transaction.insert(row))
 
-    async def insert_many(self, rows: Iterable[Row]) -> list[Row]:
+    async def insert_many[Row: Table](self, rows: Iterable[Row]) -> list[Row]:
         """Add rows in batches and return them.
 
         Each batch is atomic: after an error, earlier batches stay. To add all or none, use
@@ -128,7 +127,7 @@ class Database:
         while pending:
             try:
                 added += await self.retry(insert_batch)
-            except (TooManyOperations, TooLarge):
+            except TooManyOperations, TooLarge:
                 if size == 1:
                     raise
                 size //= 2
@@ -136,15 +135,15 @@ class Database:
                 del pending[:size]
         return added
 
-    async def update(self, row: Row) -> Row:
+    async def update[Row: Table](self, row: Row) -> Row:
         """Replace the row with the same primary key. Raises `NotFound`."""
         return await self.retry(lambda transaction: transaction.update(row))
 
-    async def upsert(self, row: Row) -> Row:
+    async def upsert[Row: Table](self, row: Row) -> Row:
         """Replace the row with the same primary key, or add it."""
         return await self.retry(lambda transaction: transaction.upsert(row))
 
-    async def delete(self, table: type[Row], key: object) -> bool:
+    async def delete[Row: Table](self, table: type[Row], key: object) -> bool:
         """Delete the row with a primary key; return whether it existed."""
         return await self.retry(lambda transaction: transaction.delete(table, key))
 
@@ -159,7 +158,7 @@ class Database:
         """
         return Transaction(self._store, self._tables, lock)
 
-    async def retry(
+    async def retry[T](
         self,
         function: Callable[[Transaction], Awaitable[T]],
         *,

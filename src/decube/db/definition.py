@@ -11,8 +11,6 @@ from typing import (
     Annotated,
     Any,
     Final,
-    Generic,
-    TypeVar,
     cast,
     get_args,
     get_origin,
@@ -25,8 +23,6 @@ from msgspec import inspect
 from decube.db.ordering import KEY_ENCODINGS, KeyEncoding
 from decube.db.table import Mark, Table
 from decube.kit.errors import Invalid, require
-
-Row = TypeVar("Row", bound=Table)
 
 _NAME: Final = re.compile(r"[a-z0-9_][a-z0-9_.-]{0,99}")
 _INDEXED: Final = frozenset({Mark.UNIQUE, Mark.INDEXED})
@@ -81,7 +77,7 @@ class Index(msgspec.Struct, frozen=True):
     default: Any = None
 
 
-class Definition(msgspec.Struct, Generic[Row], frozen=True):
+class Definition[Row: Table](msgspec.Struct, frozen=True):
     """The fields, primary key and indexes that a table class declares.
 
     `encrypted` has stored names. `shape` is a hash of the types, as JSON schema has them.
@@ -114,7 +110,7 @@ def validate_name(name: str, noun: str) -> str:
 
 
 @cache
-def definition_of(table: type[Row]) -> Definition[Row]:
+def definition_of[Row: Table](table: type[Row]) -> Definition[Row]:
     """Return the definition of a table class. Raises `Invalid` if the class is not valid."""
     if not issubclass(table, Table):
         raise Invalid(f"{table!r} is not a subclass of decube.db.Table")

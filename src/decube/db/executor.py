@@ -7,12 +7,12 @@ transaction, its own changes replace the stored rows before anything is sorted o
 from __future__ import annotations
 
 from contextlib import aclosing
-from typing import TYPE_CHECKING, Final, Generic
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from decube.db.conditions import All, Condition
-from decube.db.definition import FieldInfo, Row
+from decube.db.definition import FieldInfo
 from decube.db.planner import (
     ALL_ROWS,
     ONE_ROW_EACH,
@@ -23,6 +23,7 @@ from decube.db.planner import (
     sort,
 )
 from decube.db.snapshot import PAGE_BYTES, RANGES_PER_READ
+from decube.db.table import Table
 from decube.store.pages import next_page_key_limit
 from decube.store.types import KeyRange
 
@@ -48,7 +49,7 @@ class Query(msgspec.Struct, frozen=True):
     """Whether the caller keeps the whole result in memory."""
 
 
-class QueryExecution(Generic[Row]):
+class QueryExecution[Row: Table]:
     """One execution of a query on a snapshot."""
 
     def __init__(self, table: OpenTable[Row], snapshot: Snapshot, query: Query) -> None:
@@ -83,7 +84,7 @@ class QueryExecution(Generic[Row]):
             return total if query.limit is None else min(total, query.limit)
         return sum([len(rows) async for rows in self.pages()])
 
-    async def pages(self) -> AsyncGenerator[list[Row], None]:
+    async def pages(self) -> AsyncGenerator[list[Row]]:
         """Return the rows of the query, in pages that are not empty."""
         skip, left = self._query.skip, self._query.limit
         if left == 0:
@@ -99,7 +100,7 @@ class QueryExecution(Generic[Row]):
                     if left <= 0:
                         return
 
-    async def _sorted(self) -> AsyncGenerator[list[Row], None]:
+    async def _sorted(self) -> AsyncGenerator[list[Row]]:
         """Return all matching rows in order; with a limit, only the first ones are kept."""
         table, query = self.table, self._query
         kept = None if query.limit is None else query.skip + query.limit
@@ -117,7 +118,7 @@ class QueryExecution(Generic[Row]):
         sort(rows, table.definition, query.order)
         yield rows
 
-    async def _matching(self) -> AsyncGenerator[list[Row], None]:
+    async def _matching(self) -> AsyncGenerator[list[Row]]:
         """Yield the matching rows that this transaction has not changed, in scan order."""
         rows = self.table.rows
         async for page in self._candidates():
@@ -126,7 +127,7 @@ class QueryExecution(Generic[Row]):
             ]
             yield [row for row in decoded if self._matches(row)]
 
-    async def _candidates(self) -> AsyncGenerator[Sequence[KeyValue], None]:
+    async def _candidates(self) -> AsyncGenerator[Sequence[KeyValue]]:
         """Yield the stored rows that the access path selects, before filtering."""
         table, access = self.table, self._access
         is_descending = not self._sorts and any(descending for _, descending in self._query.order)
@@ -153,16 +154,16 @@ class QueryExecution(Generic[Row]):
                 if self._keeps_rows:
                     size = max(size, next_page_key_limit(page, PAGE_BYTES))
 
-    async def _point_lookups(self, *, is_descending: bool) -> AsyncGenerator[list[bytes], None]:
+    async def _point_lookups(self, *, is_descending: bool) -> AsyncGenerator[list[bytes]]:
         """Yield the row keys of a primary key lookup."""
         yield sorted((keys.key for keys in self._access.ranges), reverse=is_descending)
 
-    async def _index_scan(self) -> AsyncGenerator[list[bytes], None]:
+    async def _index_scan(self) -> AsyncGenerator[list[bytes]]:
         """Yield the row keys of an index scan."""
         async for entries in self._entries():
             yield self._rows_of(entries)
 
-    async def _entries(self) -> AsyncGenerator[Sequence[KeyValue], None]:
+    async def _entries(self) -> AsyncGenerator[Sequence[KeyValue]]:
         """Yield the index entries in the ranges of the access path."""
         table, ranges = self.table, self._access.ranges
         for start in range(0, len(ranges), RANGES_PER_READ):
@@ -179,7 +180,7 @@ class QueryExecution(Generic[Row]):
                         yield page
             yield entries
 
-    async def _descending(self) -> AsyncGenerator[list[bytes], None]:
+    async def _descending(self) -> AsyncGenerator[list[bytes]]:
         """Return the keys of the rows in descending order."""
         table, is_key = self.table, self._access.field is self.table.definition.key
         if not is_key:

@@ -9,15 +9,15 @@ is migrated exactly once, because each batch compares the last key of the one be
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, Generic
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from decube.db.definition import Row
 from decube.db.errors import MigrationNeeded, UnreadableRow
 from decube.db.rows import IndexEncoder
 from decube.db.schema import ABSENT, encoded_schema, finished
 from decube.db.sequence import KeySequence
+from decube.db.table import Table
 from decube.kit.errors import Conflict, Invalid
 from decube.kit.text import escape_bytes
 from decube.store.pages import FIRST_PAGE_KEYS, next_page_key_limit
@@ -56,7 +56,7 @@ class _Rewritten(msgspec.Struct, frozen=True):
     after: dict[bytes, bool]
 
 
-class TableMigration(Generic[Row]):
+class TableMigration[Row: Table]:
     """Rewrites a table's rows and index entries for a new schema."""
 
     def __init__(self, store: Store, rows: RowCodec[Row], schema: Schema) -> None:

@@ -28,8 +28,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
     from decube.db.catalog import OpenTable
-    from decube.db.definition import Definition, Row
+    from decube.db.definition import Definition
     from decube.db.ordering import KeyEncoding
+    from decube.db.table import Table
 
     Predicate = Callable[[Any], bool]
     Order = Sequence[tuple[FieldInfo, bool]]
@@ -243,7 +244,7 @@ def _ranked(field: FieldInfo, value: Any) -> Any:  # noqa: ANN401 - any value of
     return None if value is None else field.rank(value)
 
 
-def sort(rows: list[Row], definition: Definition[Row], order: Order) -> None:
+def sort[Row: Table](rows: list[Row], definition: Definition[Row], order: Order) -> None:
     """Sort rows, breaking ties by primary key in the direction of the last field."""
     last = (definition.key, bool(order) and order[-1][1])
     for field, is_descending in reversed([*order, last]):

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import aclosing
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
 
 from decube.db.catalog import Catalog
 from decube.db.conditions import Condition, Descending, condition, field
-from decube.db.definition import Row, definition_of
+from decube.db.definition import definition_of
 from decube.db.errors import UnreadableRow
 from decube.db.executor import Query, QueryExecution
 from decube.db.planner import field_of
 from decube.db.snapshot import SchemaChanged, Snapshot
+from decube.db.table import Table
 from decube.kit.errors import Invalid, NotFound
 
 if TYPE_CHECKING:
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
 
     from decube.db.planner import Plan
 
-T = TypeVar("T")
 
 # A change of a row writes the row, and for each index it removes one entry and adds another.
 _OPERATIONS_PER_BATCH = 100
@@ -31,15 +31,15 @@ _OPERATIONS_PER_BATCH = 100
 class Writer(Protocol):
     """The methods of `Transaction` that bulk updates and deletes use."""
 
-    def select(self, table: type[Row]) -> Select[Row]: ...  # noqa: D102
-    async def update(self, row: Row) -> Row: ...  # noqa: D102
-    async def delete(self, table: type[Row], key: object) -> bool: ...  # noqa: D102
+    def select[Row: Table](self, table: type[Row]) -> Select[Row]: ...  # noqa: D102
+    async def update[Row: Table](self, row: Row) -> Row: ...  # noqa: D102
+    async def delete[Row: Table](self, table: type[Row], key: object) -> bool: ...  # noqa: D102
 
 
 class TransactionRunner(Protocol):
     """Runs a function in a transaction: the current one, or a new one that is retried."""
 
-    async def __call__(self, function: Callable[[Writer], Awaitable[T]]) -> T:
+    async def __call__[T](self, function: Callable[[Writer], Awaitable[T]]) -> T:
         """Return the result of the function."""
         ...
 
@@ -52,7 +52,7 @@ class QueryContext(msgspec.Struct, frozen=True):
     run: TransactionRunner
 
 
-class Select(Generic[Row]):
+class Select[Row: Table]:
     """An immutable, lazy query of one table. Its builder methods return new queries.
 
     Each result is of one revision of the store. Without `order_by` the order is not defined.
@@ -133,7 +133,7 @@ class Select(Generic[Row]):
             for row in rows:
                 yield row
 
-    async def pages(self) -> AsyncGenerator[list[Row], None]:
+    async def pages(self) -> AsyncGenerator[list[Row]]:
         """Iterate over lists of rows as they are read, which is faster than single rows."""
         while True:
             execution = await self._execute()

@@ -10,18 +10,17 @@ older programs do not misread a row:
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, Any, Final, Generic
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from decube.db.definition import Row
 from decube.db.errors import SecretNeeded, UnreadableRow
 from decube.db.ordering import KEY_ENCODINGS
 from decube.kit.crypto import encryption
 from decube.kit.crypto.encryption import UnknownSecret, UnreadableValue
+from decube.kit.documents.unknown_fields import keep_unknown_fields
 from decube.kit.errors import Invalid
 from decube.kit.text import escape_bytes
-from decube.objects.unknown_fields import keep_unknown_fields
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Sequence
@@ -38,7 +37,7 @@ _VERSION_BYTES_MAX: Final = len(_VERSION) + 20
 _CANNOT_ENCODE: Final = (TypeError, ValueError, OverflowError, RecursionError)
 
 
-class RowCodec(Generic[Row]):
+class RowCodec[Row: Table]:
     """Encodes, validates, encrypts and decodes the rows of one table class."""
 
     def __init__(

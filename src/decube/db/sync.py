@@ -16,10 +16,10 @@ import asyncio
 import threading
 from contextlib import contextmanager
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate
 
 from decube.db import database, query, transaction
-from decube.db.definition import Row
+from decube.db.table import Table
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
@@ -27,10 +27,6 @@ if TYPE_CHECKING:
     from typing import Self
 
     from decube.db.locks import Lock
-
-P = ParamSpec("P")
-T = TypeVar("T")
-A = TypeVar("A")
 
 
 class Loop:
@@ -43,7 +39,7 @@ class Loop:
         )
         self._thread.start()
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine and return its result. Ctrl-C cancels it."""
         future = asyncio.run_coroutine_threadsafe(work, self._loop)
         try:
@@ -60,7 +56,7 @@ class Loop:
         self._loop.close()
 
 
-class Waiting(Generic[A]):
+class Waiting[A]:
     """A blocking wrapper of an async `decube.db` object, with the loop that it runs on."""
 
     def __init__(self, inner: A, loop: Loop) -> None:
@@ -68,7 +64,7 @@ class Waiting(Generic[A]):
         self.loop = loop
 
 
-def _waits(
+def _waits[A, **P, T](
     method: Callable[Concatenate[A, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[Waiting[A], P], T]:
     """Wrap an async method as a blocking one."""
@@ -80,7 +76,7 @@ def _waits(
     return wait
 
 
-def _selects(
+def _selects[**P, Row: Table](
     method: Callable[Concatenate[query.Select[Row], P], query.Select[Row]],
 ) -> Callable[Concatenate[Waiting[query.Select[Row]], P], Select[Row]]:
     """Wrap a query builder method so that it returns a blocking `Select`."""
@@ -94,7 +90,7 @@ def _selects(
     return select
 
 
-class Select(Waiting[query.Select[Row]], Generic[Row]):
+class Select[Row: Table](Waiting[query.Select[Row]]):
     """See `decube.db.Select`."""
 
     where = _selects(query.Select.where)
@@ -146,7 +142,7 @@ class Transaction(Waiting[transaction.Transaction]):
     ) -> None:
         self.loop.run(self.inner.__aexit__(kind, error, traceback))
 
-    def select(self, table: type[Row]) -> Select[Row]:
+    def select[Row: Table](self, table: type[Row]) -> Select[Row]:
         """Return a query of all rows, which sees the changes of this transaction."""
         return Select(self.inner.select(table), self.loop)
 
@@ -180,7 +176,7 @@ class Database(Waiting[database.Database]):
         finally:
             self.loop.close()
 
-    def select(self, table: type[Row]) -> Select[Row]:
+    def select[Row: Table](self, table: type[Row]) -> Select[Row]:
         """Return a query of all rows; see `Select`."""
         return Select(self.inner.select(table), self.loop)
 
@@ -188,7 +184,7 @@ class Database(Waiting[database.Database]):
         """Begin a transaction: `with db.transaction() as tx`."""
         return Transaction(self.inner.transaction(lock=lock), self.loop)
 
-    def retry(
+    def retry[T](
         self,
         function: Callable[[Transaction], T],
         *,
@@ -217,7 +213,7 @@ class Database(Waiting[database.Database]):
             self.loop.run(holding.__aexit__(None, None, None))
 
 
-def _opens(function: Callable[P, database.Opening]) -> Callable[P, Database]:
+def _opens[**P](function: Callable[P, database.Opening]) -> Callable[P, Database]:
     """Wrap an async open function so that it returns a blocking `Database`."""
 
     @wraps(function)
@@ -236,7 +232,7 @@ async def _opened(pending: database.Opening) -> database.Database:
     return await pending
 
 
-async def _next(pages: AsyncGenerator[list[Row], None]) -> list[Row] | None:
+async def _next[Row: Table](pages: AsyncGenerator[list[Row]]) -> list[Row] | None:
     return await anext(pages, None)
 
 

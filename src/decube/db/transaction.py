@@ -15,7 +15,7 @@ conflicts with changes of other rows.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -33,12 +33,10 @@ if TYPE_CHECKING:
     from typing import Self
 
     from decube.db.catalog import Catalog, OpenTable
-    from decube.db.definition import Row
     from decube.db.locks import Lock
+    from decube.db.table import Table
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, RangeResult
-
-T = TypeVar("T")
 
 
 class _Reads(Snapshot):
@@ -133,7 +131,7 @@ class Transaction:
             footprints = tuple(self._reads.footprints.values())
             await commit(self._store, self._tables, footprints, self._reads.revision, self._lock)
 
-    async def get(self, table: type[Row], key: object) -> Row | None:
+    async def get[Row: Table](self, table: type[Row], key: object) -> Row | None:
         """Return the row with a primary key, or None."""
         opened = await self._open(table)
         row_key = opened.rows.key(key)
@@ -144,11 +142,11 @@ class Transaction:
             await self._tables.reopen(table)
             raise
 
-    def select(self, table: type[Row]) -> Select[Row]:
+    def select[Row: Table](self, table: type[Row]) -> Select[Row]:
         """Return a query of all rows, which sees the changes of this transaction."""
         return Select(QueryContext(self._tables, lambda: self._reads, self._run), table)
 
-    async def insert(self, row: Row) -> Row:
+    async def insert[Row: Table](self, row: Row) -> Row:
         """Insert a row and return it, with its auto-increment key.
 
         A key or unique value that exists is reported at the end of the transaction.
@@ -169,11 +167,11 @@ class Transaction:
         footprint.changes[key] = RowWrite(text, entries, is_numbered)
         return checked
 
-    async def insert_many(self, rows: Iterable[Row]) -> list[Row]:
+    async def insert_many[Row: Table](self, rows: Iterable[Row]) -> list[Row]:
         """Add rows and return them."""
         return [await self.insert(row) for row in rows]
 
-    async def update(self, row: Row) -> Row:
+    async def update[Row: Table](self, row: Row) -> Row:
         """Replace the row with the same primary key. Raises `NotFound`."""
         table = await self._open(type(row))
         key = table.rows.key(getattr(row, table.definition.key.name))
@@ -183,7 +181,7 @@ class Transaction:
             raise NotFound(f"{table.definition.row_type.__name__} {value!r} does not exist")
         return self._replace(table, key, row, text)
 
-    async def upsert(self, row: Row) -> Row:
+    async def upsert[Row: Table](self, row: Row) -> Row:
         """Replace the row with the same primary key, or add it."""
         table = await self._open(type(row))
         value = getattr(row, table.definition.key.name)
@@ -193,7 +191,7 @@ class Transaction:
         text = await self._text(table, key)
         return await self.insert(row) if text is None else self._replace(table, key, row, text)
 
-    async def delete(self, table: type[Row], key: object) -> bool:
+    async def delete[Row: Table](self, table: type[Row], key: object) -> bool:
         """Delete the row with a primary key; return whether it existed."""
         opened = await self._open(table)
         row_key = opened.rows.key(key)
@@ -202,7 +200,7 @@ class Transaction:
         self._reads.footprint(opened).changes[row_key] = RowWrite(None, {})
         return True
 
-    async def _numbered(self, table: OpenTable[Row], row: Row) -> Row:
+    async def _numbered[Row: Table](self, table: OpenTable[Row], row: Row) -> Row:
         """Return the row with its auto-increment key assigned or reserved."""
         name = table.definition.key.name
         number = getattr(row, name)
@@ -217,7 +215,9 @@ class Transaction:
             self._tables.forget(table)
             raise
 
-    def _replace(self, table: OpenTable[Row], key: bytes, row: Row, old_json: bytes) -> Row:
+    def _replace[Row: Table](
+        self, table: OpenTable[Row], key: bytes, row: Row, old_json: bytes
+    ) -> Row:
         checked, text = table.rows.encode(row, old_json)
         if text != old_json:
             entries = table.entries_of(key, checked, text)
@@ -232,10 +232,10 @@ class Transaction:
         (row,) = await self._reads.get(table, (key,))
         return None if row is None else table.rows.text(row)
 
-    async def _run(self, function: Callable[[Transaction], Awaitable[T]]) -> T:
+    async def _run[T](self, function: Callable[[Transaction], Awaitable[T]]) -> T:
         return await function(self)
 
-    async def _open(self, table: type[Row]) -> OpenTable[Row]:
+    async def _open[Row: Table](self, table: type[Row]) -> OpenTable[Row]:
         if not self._is_open:
             raise Closed("the transaction has ended: use it inside its `async with` block")
         return await self._tables.open(table)

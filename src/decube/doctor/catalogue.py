@@ -1,16 +1,24 @@
-"""All checks, in the order of the report."""
+"""All checks of the full package, in the order of the report."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.doctor.checks import backups, certificates, cluster, machine, network, problems, secret
-from decube.kit.errors import Invalid
+from decube.doctor.checks import (
+    backups,
+    certificates,
+    cluster,
+    machine,
+    network,
+    problems,
+    remote,
+    secret,
+    teams,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from decube.doctor.findings import Check
+    from decube.doctor.target import Target
 
 CHECKS: Final = (
     *machine.CHECKS,
@@ -19,22 +27,12 @@ CHECKS: Final = (
     *secret.CHECKS,
     *backups.CHECKS,
     *cluster.CHECKS,
+    *teams.CHECKS,
     *problems.CHECKS,
 )
 
 
-def select_checks(names: Sequence[str]) -> list[Check]:
-    """Return the checks with these names or areas; all without any. Raises `Invalid`."""
-    areas = dict.fromkeys(map(_area, CHECKS))
-    for name in names:
-        if name not in areas and all(name != check.name for check in CHECKS):
-            raise Invalid(
-                f'there is no check "{name}"',
-                field="checks",
-                hint=f"name an area ({', '.join(areas)}), or one check such as machine/disk",
-            )
-    return [check for check in CHECKS if not names or {check.name, _area(check)} & set(names)]
-
-
-def _area(check: Check) -> str:
-    return check.name.partition("/")[0]
+def checks_for(target: Target) -> list[Check]:
+    """Return all checks. With a login, those that ask its server replace their namesakes."""
+    replacements = {check.name: check for check in remote.CHECKS} if target.login else {}
+    return [replacements.get(check.name, check) for check in CHECKS]

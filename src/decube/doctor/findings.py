@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 import msgspec
 
 from decube.kit.clock import SystemClock
-from decube.kit.errors import DecubeError, system_reason
+from decube.kit.errors import DecubeError, Invalid, system_reason
 from decube.kit.text import join_abbreviated
 
 if TYPE_CHECKING:
@@ -40,6 +40,11 @@ class Check(NamedTuple):
     run: Callable[[Target], Iterable[Result]]
     applies: Callable[[Target], object] = lambda _target: True
 
+    @property
+    def area(self) -> str:
+        """The first part of the name."""
+        return self.name.partition("/")[0]
+
 
 class Finding(msgspec.Struct, frozen=True):
     """A result, with the name of its check."""
@@ -48,6 +53,19 @@ class Finding(msgspec.Struct, frozen=True):
     severity: Severity
     message: str
     remedy: str = ""
+
+
+def select_checks(checks: Sequence[Check], names: Sequence[str]) -> list[Check]:
+    """Return the checks with these names or areas; all without any. Raises `Invalid`."""
+    areas = dict.fromkeys(check.area for check in checks)
+    for name in names:
+        if name not in areas and all(name != check.name for check in checks):
+            raise Invalid(
+                f'there is no check "{name}"',
+                field="checks",
+                hint=f"name an area ({', '.join(areas)}), or one check such as cluster/nodes",
+            )
+    return [check for check in checks if not names or {check.name, check.area} & set(names)]
 
 
 def run_checks(checks: Iterable[Check], target: Target, timeout_s: float) -> list[Finding]:

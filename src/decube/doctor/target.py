@@ -35,7 +35,7 @@ class Target:
     server_urls: tuple[str, ...] = ()
     """The REST APIs of servers on other machines, which an executor uses."""
     login: Callable[[], RestClient] | None = None
-    """Opens a client with the user's login, on a machine without a cluster of its own."""
+    """Opens a client with the user's login, if this machine shows no cluster of its own."""
     config_file: Path | None = None
     is_selected: bool = False
     """Whether the user has named a server, so that the machine's services are of no concern."""
@@ -51,7 +51,7 @@ class Target:
     def may_run_pods(self) -> bool:
         """Whether this machine is a node, or is blank and could become one."""
         return self.agent_data is not None or not (
-            self.installation or self.server or self.is_selected
+            self.installation or self.server or self.is_selected or self.login
         )
 
     @property

@@ -18,7 +18,7 @@ import msgspec
 import structlog
 
 from decube.etcd_clusters.cluster_state import reason_to_keep_data
-from decube.etcd_clusters.etcd_api.gateway import TlsFailure
+from decube.etcd_clusters.etcd_api.gateway import MemberTimeout, TlsFailure, UntrustedCertificate
 from decube.etcd_clusters.etcd_api.messages import NO_MEMBER
 from decube.etcd_clusters.leader_transfer import transfer_before_stop
 from decube.etcd_clusters.overview import fetch_overview
@@ -345,7 +345,7 @@ class MemberLifecycle:
     async def _handle_failed_poll(self, process: EtcdProcess, error: DecubeError) -> None:
         """Publish why etcd does not respond, and restart it if it needs the new CAs for that."""
         self._has_leader = False
-        is_silent, is_tls = "timed out" in error.message, isinstance(error, TlsFailure)
+        is_silent, is_tls = isinstance(error, MemberTimeout), isinstance(error, TlsFailure)
         if is_silent:
             self._machines.update(
                 phase="starting", reason=_NO_RESPONSE_REASON + self._peer_problem()
@@ -355,7 +355,7 @@ class MemberLifecycle:
         self.running.clear()
         # A rolling restart needs members that respond. If the new CAs reject etcd's certificate,
         # their file may be wrong, and etcd may still serve its clients.
-        is_rejected = is_tls and "certificate verify failed" not in error.message
+        is_rejected = is_tls and not isinstance(error, UntrustedCertificate)
         is_locked_out = is_rejected or (is_silent and not self._has_responded)
         if is_locked_out and process.trusted != trusted_ca_hash(self._options.member):
             await self._stop_for_restart(process, "it does not respond, and its CAs have changed")

@@ -66,9 +66,13 @@ class ClusterService:
         others = self._context.machines.running_urls(self._context.state_file.current.cluster_id)
         responds = await self.local_status() is not None
         if responds or others or not self._context.disk.has_data:
-            return await self._schedule.create(report=report)
+            return await self._schedule.create(report=report, manual=True)
         async with standalone_etcd(self._context, self._lifecycle.process) as url:
-            return await self._schedule.create(report=report, url=url)
+            return await self._schedule.create(report=report, url=url, manual=True)
+
+    async def remove_snapshot(self, backup_id: str) -> None:
+        """Delete a backup."""
+        await self._schedule.backups.remove(backup_id)
 
     async def snapshots(self) -> Sequence[Backup]:
         """List the backups, newest first."""

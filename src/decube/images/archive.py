@@ -54,13 +54,13 @@ class ImageArchive:
     def _find_image(self, platform: str) -> tuple[str, list[str]]:
         """Return the paths of the image's configuration and layers."""
         names = {name.removeprefix("./") for name in self._tar.getnames()}
+        by_config: dict[str, list[str]] = {}
+        # With containerd's store, Docker lists only its own platform in `manifest.json`.
+        if "index.json" in names or "manifest.json" not in names:
+            by_config.update(self._images_of_index(self._read_json("index.json"), names, 0))
         if "manifest.json" in names:
-            images = [
-                (image["Config"], image["Layers"]) for image in self._read_json("manifest.json")
-            ]
-        else:
-            images = list(self._images_of_index(self._read_json("index.json"), names, 0))
-        by_config = dict(images)
+            for image in self._read_json("manifest.json"):
+                by_config[image["Config"]] = image["Layers"]
         if len(by_config) > 1:
             configs = {path: self._read_json(path) for path in by_config}
             by_config = {
@@ -76,12 +76,17 @@ class ImageArchive:
     def _images_of_index(
         self, index: dict[str, Any], names: set[str], depth: int
     ) -> Iterator[tuple[str, list[str]]]:
-        for path in map(_blob_path, index["manifests"]):
-            if path not in names:  # An export lists platforms that it does not contain.
+        for descriptor in index["manifests"] or ():
+            path = _blob_path(descriptor)
+            is_attestation = descriptor.get("platform", {}).get("os") == "unknown"
+            # An export lists platforms that it does not contain.
+            if is_attestation or path not in names:
                 continue
             manifest = self._read_json(path)
             if "layers" in manifest:
-                yield _blob_path(manifest["config"]), list(map(_blob_path, manifest["layers"]))
+                config = _blob_path(manifest["config"])
+                if config in names:
+                    yield config, list(map(_blob_path, manifest["layers"]))
             elif depth < _INDEX_DEPTH_MAX:
                 yield from self._images_of_index(manifest, names, depth + 1)
 

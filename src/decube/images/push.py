@@ -80,8 +80,10 @@ async def build_image(  # noqa: PLR0913 - the target, the source and two options
     tag = f"localhost/decube/{namespace}/{validate_name(name)}"
     program = find_builder(builder)
     build = build._replace(platform=build.platform or await server_platform(api))
-    await asyncio.to_thread(program.build, build, tag)
-    return await push_image(api, namespace, name, tag, builder=program.program, progress=progress)
+    with tempfile.TemporaryDirectory(prefix="decube-image-") as directory:
+        archive = Path(directory) / "image.tar"
+        await asyncio.to_thread(program.build, build, tag, archive)
+        return await push_image(api, namespace, name, archive, progress=progress)
 
 
 async def push_image(  # noqa: PLR0913 - the target, the source and two options

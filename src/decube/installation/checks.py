@@ -20,8 +20,8 @@ from decube.agent import preflight
 from decube.agent.network.overlaps import HostSubnet, find_cidr_overlaps, read_host_subnets
 from decube.config.clusters import GOSSIP_PORT_OFFSET, PEER_PORT
 from decube.config.store_addresses import store_addresses
-from decube.containers.containerd_paths import MACHINE_PATHS, listener_pid
-from decube.containers.managed_containerd import cni_plugin_directories
+from decube.cri.containerd_paths import MACHINE_PATHS, listener_pid
+from decube.cri.managed_containerd import cni_plugin_directories
 from decube.installation import systemd
 from decube.installation.layout import CONTAINERD_UNIT, UNITS
 from decube.installation.releases import release_directory
@@ -30,6 +30,7 @@ from decube.installation.upgrade.record import read_upgrade
 from decube.kit.errors import Conflict, system_reason
 from decube.kit.net.addresses import ALL_INTERFACES, Address
 from decube.kit.net.local_addresses import is_own_host
+from decube.kit.presence import path_exists
 from decube.kit.release import running_release
 
 if TYPE_CHECKING:
@@ -90,7 +91,7 @@ def check_machine(
         yield from _check_server(layout, installation, server)
     if "node" in installation.roles:
         yield from _check_runtime(layout, installation)
-        if not (layout.units / UNITS["node"]).exists():
+        if not path_exists(layout.units / UNITS["node"]):
             yield from check_port(Address(ALL_INTERFACES, _AGENT_PORT), "the agent", "")
             yield from check_networks(networks, read_host_subnets()) if networks else ()
 
@@ -99,7 +100,7 @@ def check_foreign_units(layout: Layout) -> Iterator[Finding]:
     """Find services that were set up by hand, under the names that an installation uses."""
     for unit in UNITS.values():
         file = layout.units / unit
-        if file.exists() and not is_written_by_decube(file):
+        if path_exists(file) and not is_written_by_decube(file):
             yield Finding(
                 f"{file} was written by hand",
                 f"run `systemctl disable --now {unit}` and remove the file; the data stays",
@@ -143,7 +144,7 @@ def _check_program(
     layout: Layout, installation: Installation, *, needs_etcd: bool
 ) -> Iterator[Finding]:
     if not installation.command:
-        if layout.command.exists() and not layout.command.is_symlink():
+        if path_exists(layout.command) and not layout.command.is_symlink():
             yield Finding(f"{layout.command} is another installation's", "remove it")
         return
     program = Path(installation.command)
@@ -170,12 +171,12 @@ def _is_public(path: Path) -> bool:
 
 
 def _check_disk(layout: Layout) -> Iterator[Finding]:
-    needs = {layout.server_data: 0 if layout.record.exists() else _DATA_BYTES_MIN}
-    if (release := running_release()) and not release_directory(layout, release).exists():
+    needs = {layout.server_data: 0 if path_exists(layout.record) else _DATA_BYTES_MIN}
+    if (release := running_release()) and not path_exists(release_directory(layout, release)):
         needs[layout.releases] = sum(file.lstat().st_size for file in release.rglob("*"))
     disks: dict[int, tuple[Path, int]] = {}
     for path, size in needs.items():
-        existing = next(parent for parent in (path, *path.parents) if parent.exists())
+        existing = next(parent for parent in (path, *path.parents) if path_exists(parent))
         first, total = disks.get(existing.stat().st_dev, (existing, 0))
         disks[existing.stat().st_dev] = (first, total + size)
     for path, size in disks.values():
@@ -203,7 +204,7 @@ def _check_server(
             )
     snapshot = server.settings.snapshot
     is_bucket = "://" in snapshot.location
-    if is_bucket and not (snapshot.metadata_credentials or layout.environment.exists()):
+    if is_bucket and not (snapshot.metadata_credentials or path_exists(layout.environment)):
         yield Finding(
             f"the server has no credentials for {snapshot.location}",
             f"write them to {layout.environment} with mode 0600, and run `decube install`",
@@ -241,7 +242,7 @@ def check_shared_containerd_paths(layout: Layout) -> Iterator[Finding]:
     """Find a containerd of the machine at the paths that an earlier release gave to DeCube's."""
     if layout.containerd_paths().socket != MACHINE_PATHS.socket:
         return
-    has_unit = (layout.units / CONTAINERD_UNIT).exists()
+    has_unit = path_exists(layout.units / CONTAINERD_UNIT)
     is_taken = not has_unit and listener_pid(MACHINE_PATHS.socket) is not None
     if is_taken or (systemd.is_booted() and systemd.status("containerd.service").is_enabled):
         yield Finding(

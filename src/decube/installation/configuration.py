@@ -1,7 +1,8 @@
-"""The server's configuration file, which DeCube writes once and never changes.
+"""The server's configuration file, which DeCube writes once.
 
 A new file has the settings of an installation, overridden by `--config` and then by `--set`. An
-existing file stays as it is, and the options must agree with it.
+existing file stays as it is, and the options must agree with it. Only names that a release has
+changed are rewritten; see `old_settings`.
 """
 
 from __future__ import annotations
@@ -19,14 +20,16 @@ from decube.archives.location.history import LOG_HISTORY_FILE, SNAPSHOT_HISTORY_
 from decube.config.keys import setting_value
 from decube.config.load import ConfigError, load
 from decube.config.sources import read_file, read_flags
-from decube.installation.server_settings import read_service_environment
+from decube.installation.environment_file import parse_environment_file
+from decube.installation.old_settings import SettingsFiles, read_settings_file, with_new_names
+from decube.installation.server_settings import read_environment_file
 from decube.installation.units import server_identity
 from decube.kit.documents.manifests import to_yaml
-from decube.kit.errors import Conflict, Invalid, system_reason
+from decube.kit.errors import Conflict, Invalid
 from decube.kit.files import create_memfd
-from decube.kit.net.addresses import ALL_INTERFACES
+from decube.kit.net.addresses import ALL_INTERFACES, is_public_ip
 from decube.kit.net.ip_families import IPV6, ip_family_of
-from decube.kit.text import read_text
+from decube.kit.presence import path_exists
 from decube.model.free_networks import choose_free_networks
 
 if TYPE_CHECKING:
@@ -40,7 +43,7 @@ if TYPE_CHECKING:
 RawSettings = dict[str, str | tuple[str, ...]]
 
 _HEADER: Final = """\
-# The settings of DeCube's server. Keep this file the same on all servers; DeCube never changes it.
+# The settings of DeCube's server. Keep this file the same on all servers.
 # After a change, run `decube install`. `decube config default` describes all settings.
 """
 _REQUIRED: Final[RawSettings] = {
@@ -76,6 +79,8 @@ class ServerSettings:
 
     text: str
     settings: Settings
+    has_old_names: bool = False
+    """Whether the files on the machine need `rewrite_old_settings` to mean that."""
 
     @property
     def uses_postgres(self) -> bool:
@@ -142,27 +147,38 @@ def read_options(config: Path | None, assignments: Mapping[str, str]) -> RawSett
 
 
 def resolve_settings(
-    layout: Layout, installation: Installation, given: RawSettings, shared_text: str = ""
+    layout: Layout,
+    installation: Installation,
+    given: RawSettings,
+    shared_text: str = "",
+    *,
+    is_new_cluster: bool = False,
 ) -> ServerSettings:
     """Return the settings of the server. Raises `Invalid` and `Conflict`.
 
     `shared_text` is the file of the cluster's other servers, if this one joins them.
     """
     required = {"node.data_dir": str(layout.server_data), **_REQUIRED}
-    exists = layout.settings.exists()
+    exists = path_exists(layout.settings)
     if exists:
-        text = _read(layout.settings)
+        text = read_settings_file(layout.settings)
         read_file(layout.settings)  # Its syntax errors name the file.
     elif shared_text:
         text = shared_text
     else:
         manifests: RawSettings = {"orchestrator.manifests_dir": str(layout.manifests)}
         listeners = _default_listeners(installation.host, given)
-        text = _render(required | listeners | _DEFAULTS | manifests | given)
+        # The nodes of an existing cluster may have only the port of VXLAN open.
+        is_public = is_new_cluster and is_public_ip(installation.node_ip or installation.host)
+        tunnel: RawSettings = {"orchestrator.pod_tunnel": "wireguard"} if is_public else {}
+        text = _render(required | listeners | _DEFAULTS | manifests | tunnel | given)
+    found = SettingsFiles(text, read_environment_file(layout))
+    text, variables = with_new_names(found)
+    has_old_names = variables != found.environment or (exists and text != found.config)
     if (_parse(text) | given).get("store.backend") == "postgres":
         required["store.backend"] = "postgres"
-    settings = _load(layout, installation, text)
-    expected = _load(layout, installation, _render(_parse(text) | given | required))
+    settings = _load(layout, installation, text, variables)
+    expected = _load(layout, installation, _render(_parse(text) | given | required), variables)
     differing = [
         key
         for key in (*required, *given)
@@ -177,14 +193,17 @@ def resolve_settings(
     if differing:
         raise Conflict(
             f"{layout.settings} exists, and has other values for {', '.join(differing)}",
-            hint="DeCube never changes this file: edit it, and run `decube install`",
+            hint="edit the file, and run `decube install`",
         )
     if settings.orchestrator.agent_enabled:
         message = "orchestrator.agent_enabled must be off: the agent is a service of its own"
         raise Invalid(message, field="orchestrator.agent_enabled")
     for key in _LOCATION_KEYS:
         validate_location(str(setting_value(settings, key)))
-    return ServerSettings(text, settings)
+    if has_old_names and not exists:
+        # Its unit renames both files together: an old password belongs to the old mail server.
+        text = found.config
+    return ServerSettings(text, settings, has_old_names)
 
 
 def _default_listeners(host: str, given: RawSettings) -> RawSettings:
@@ -218,18 +237,18 @@ def _parse(text: str) -> RawSettings:
         return {key: value.raw for key, value in read_file(file).given.items()}
 
 
-def _load(layout: Layout, installation: Installation, text: str) -> Settings:
+def _load(layout: Layout, installation: Installation, text: str, variables: str) -> Settings:
     flags = [
         (key, value, _OPTION_OF_KEY[key]) for key, value in server_identity(installation).items()
     ]
     with _as_file(text) as file:
         try:
             return load(
-                file=file, environment=read_service_environment(layout), flags=flags
+                file=file, environment=parse_environment_file(variables), flags=flags
             ).settings
         except ConfigError as error:
-            pattern = re.escape(str(file)) + ("" if layout.settings.exists() else r"(:\d+)?")
-            origin = str(layout.settings) if layout.settings.exists() else "--set or --config"
+            pattern = re.escape(str(file)) + ("" if path_exists(layout.settings) else r"(:\d+)?")
+            origin = str(layout.settings) if path_exists(layout.settings) else "--set or --config"
             raise ConfigError([re.sub(pattern, origin, line) for line in error.problems]) from None
 
 
@@ -240,12 +259,3 @@ def _as_file(text: str) -> Iterator[Path]:
         file.write(text)
         file.flush()
         yield Path(f"/proc/self/fd/{file.fileno()}")
-
-
-def _read(file: Path) -> str:
-    try:
-        return read_text(file)
-    except OSError as error:
-        raise Invalid(f"cannot read {file}: {system_reason(error)}") from error
-    except ValueError as error:
-        raise Invalid(f"cannot read {file}: {error}") from error

@@ -25,6 +25,7 @@ from decube.installation.services import check_executor_access, read_own_node
 from decube.installation.steps import write_file
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Denied, Exhausted, Unauthenticated, Unavailable
+from decube.kit.presence import path_exists
 from decube.model.joining import JoinRequest
 
 if TYPE_CHECKING:
@@ -76,8 +77,8 @@ class Credentials:
         """Return the fingerprints of the CAs that the machine's roles trust. Raises `Invalid`."""
         files = [self.layout.agent_kubeconfig]
         files += [self.layout.admin_kubeconfig] if "server" in self.installation.roles else []
-        certificates = [read_cluster(file)[1] for file in files if file.exists()]
-        if self.layout.executor_ca.exists():
+        certificates = [read_cluster(file)[1] for file in files if path_exists(file)]
+        if path_exists(self.layout.executor_ca):
             certificates.append(self.layout.executor_ca.read_bytes())
         return {key for pem in certificates for key in split_cas(pem) or ("",)}
 
@@ -89,6 +90,18 @@ class Credentials:
         address = parse_server_address(invitation.address)
         cas = asyncio.run(fetch_trusted_cas(address, invitation.token))
         return cas is not None and unknown <= set(cas.fingerprints)
+
+    def trust_ca_of(self, invitation: Invitation) -> bool:
+        """Return whether they have the token's CA, which they lack after a missed rotation.
+
+        A server that they do not trust cannot reject them, so `are_complete` does not notice that.
+        """
+        bundles = []
+        if self.role != "executor" and path_exists(self.layout.agent_kubeconfig):
+            bundles.append(read_cluster(self.layout.agent_kubeconfig)[1])
+        if self.role != "node" and path_exists(self.layout.executor_ca):
+            bundles.append(self.layout.executor_ca.read_bytes())
+        return all(pinned_fingerprint(invitation.token) in split_cas(pem) for pem in bundles)
 
     def are_complete(self) -> bool:
         """Return whether the machine has all of them, and no server rejects one."""
@@ -135,8 +148,8 @@ class Credentials:
             role=self.role,
             name=self.installation.name,
             host=self.installation.host,
-            executor_token=file.read_text().strip() if file.exists() else "",
-            is_node=self.layout.agent_kubeconfig.exists(),
+            executor_token=file.read_text().strip() if path_exists(file) else "",
+            is_node=path_exists(self.layout.agent_kubeconfig),
             replaces=invitation.replaces,
         )
 
@@ -145,12 +158,12 @@ class Credentials:
         asyncio.run(join_cluster(invitation.address, invitation.token, name, file, now))
 
     def _is_node(self) -> bool:
-        return self.layout.agent_kubeconfig.exists() and not _is_rejected(
+        return path_exists(self.layout.agent_kubeconfig) and not _is_rejected(
             lambda: asyncio.run(read_own_node(self.layout, self.installation.name))
         )
 
     def _is_executor(self) -> bool:
-        return self.layout.executor_token.exists() and not _is_rejected(
+        return path_exists(self.layout.executor_token) and not _is_rejected(
             lambda: check_executor_access(self.layout, self.installation)
         )
 

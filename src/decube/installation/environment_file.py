@@ -7,7 +7,10 @@ continues a line, and escapes any character outside of quotes.
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
 
 _QUOTED: Final = re.compile(r"""(?:'([^']*+)'?|"((?:[^"\\]|\\.)*+)"?)[ \t]*+""", re.DOTALL)
 _LINE: Final = re.compile(
@@ -26,6 +29,21 @@ def parse_environment_file(text: str) -> dict[str, str]:
         for line in _LINE.finditer(re.sub(r"\r\n?", "\n", text))
         if line["name"]
     }
+
+
+def rename_variables(text: str, names: Mapping[str, str]) -> str:
+    """Return a file with other names for some variables. Those that get "" become comments."""
+
+    def rename(line: re.Match[str]) -> str:
+        old = (line["name"] or "").strip()
+        if old not in names:
+            return line[0]
+        before, _, after = line[0].partition(old)
+        if names[old]:
+            return before + names[old] + after
+        return before + "# " + (old + after).replace("\n", "\n# ")
+
+    return _LINE.sub(rename, text)
 
 
 def _unquote(pieces: str) -> str:

@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from decube.containers.containerd_paths import ContainerdPaths, read_installed_paths
+from decube.cri.containerd_paths import ContainerdPaths, read_installed_paths
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.files import replace_file
 from decube.model.joining import Role as Role  # noqa: PLC0414 - part of this module's interface
@@ -86,6 +86,11 @@ class Layout:
         return self.root / "usr/local/bin/decube"
 
     @property
+    def sudo_command(self) -> Path:
+        """A second link, for a sudo that does not search `/usr/local/bin`. Packages use `bin`."""
+        return self.root / "usr/sbin/decube"
+
+    @property
     def configuration(self) -> Path:
         """The directory of the files that an operator edits."""
         return self.root / "etc/decube"
@@ -124,6 +129,11 @@ class Layout:
     def containerd_settings(self) -> Path:
         """The configuration file of DeCube's own containerd."""
         return self.configuration / "containerd.toml"
+
+    @property
+    def containerd_imports(self) -> Path:
+        """The optional directory of files that add to it, such as those of NVIDIA's toolkit."""
+        return self.configuration / "containerd.d"
 
     @property
     def record(self) -> Path:

@@ -14,12 +14,12 @@ import msgspec
 
 from decube.client.responses import failure_reason
 from decube.client.rest import RestClient
-from decube.client.routes import EXECUTORS
+from decube.client.routes import EXECUTORS, PROBLEMS
 from decube.client.tls import insecure_tls_context
 from decube.config.cluster_paths import MANAGER_SOCKET, SERVER_MANAGER_DIRECTORY
 from decube.etcd_clusters.types import ClusterStatus
 from decube.installation.server_list import read_server_state
-from decube.kit.errors import Unavailable, Unimplemented
+from decube.kit.errors import DecubeError, Unavailable, Unimplemented
 from decube.kit.http.connections import BlockingConnection
 from decube.kit.net.addresses import Address
 from decube.kit.net.unix_sockets import OWNER_SOCKET
@@ -57,6 +57,15 @@ class LocalServer:
     def info(self) -> dict[str, Any]:
         """Return the response of `/node/info`."""
         return dict(self.client().call("GET", "/node/info"))
+
+    def backup_warnings(self) -> list[str]:
+        """Return what the server says about default backups and their copies, if it runs."""
+        try:
+            problems = self.client().call("GET", PROBLEMS, query={"source": "copies"})["problems"]
+        except DecubeError:
+            return []
+        of_cluster = (problem for problem in problems if not problem.get("namespace"))
+        return [f"{problem['message']}; {problem['next_step']}" for problem in of_cluster]
 
     def find_problem(self) -> str:
         """Return why it is unhealthy, or ""."""

@@ -17,6 +17,7 @@ from decube.agent.bootstrap import has_kubeconfig_server_address, set_kubeconfig
 from decube.client.join import INVITATION_HINT, parse_server_address, pinned_fingerprint
 from decube.installation import releases, server_data, services
 from decube.installation.checks import Finding, check_machine, reject_problems
+from decube.installation.command_links import needed_links
 from decube.installation.configuration import resolve_settings
 from decube.installation.credentials import Credentials, create_invitation
 from decube.installation.identity import describe_installation
@@ -30,20 +31,23 @@ from decube.installation.updater.setup import updater_steps
 from decube.installation.users import user_steps
 from decube.kit.errors import Invalid, Unauthenticated
 from decube.kit.net.local_addresses import default_route_host, source_for_server
+from decube.kit.presence import directory_exists, path_exists
 from decube.kit.release import running_release
+from decube.kit.text import join_abbreviated
 from decube.model.joining import Server
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
+    from decube.config.secret_file import SecretLines
     from decube.installation.configuration import RawSettings, ServerSettings
     from decube.installation.credentials import Invitation
     from decube.installation.identity import Identity
     from decube.installation.layout import Installation, Layout
     from decube.installation.server_data import Restore
-    from decube.keyring.secret_file import SecretLines
-    from decube.model.joining import Role
+    from decube.model.joining import JoinResponse, Role
 
+_NAMES_MAX: Final = 5
 _OWN_TOKEN_TTL_S: Final = 600
 _MOVES_WITH_INSTALL: Final = Finding(
     "this machine is a server at another address", "`decube install --host ADDRESS` moves it"
@@ -75,8 +79,9 @@ def plan_install(  # noqa: PLR0913, PLR0917 - the options of the command
 ) -> Plan:
     """Plan the first server of a cluster, or the repair of any server. Raises `DecubeError`."""
     installation = describe_installation(layout, "server", identity, default_route_host())
-    server = resolve_settings(layout, installation, given)
     state = read_server_state(layout.server_data)
+    is_new_cluster = state is None and restore is None and secrets is None
+    server = resolve_settings(layout, installation, given, is_new_cluster=is_new_cluster)
     has_peers = state is not None and len(state.server_list.servers) > 1
     own_api, before_move = str(server.settings.orchestrator.address.reachable), []
     if state and has_peers and state.own.host != installation.host:
@@ -156,19 +161,20 @@ def plan_join(
         if is_new_address and role != "server":
             reject_problems([_MOVES_WITH_INSTALL])
     installation, shared_text = replace(installation, joined=invitation.address), ""
-    is_listed, keys = True, identity.release_keys
+    is_listed, has_ca, keys, lost = True, True, identity.release_keys, list[Finding]()
     try:
         preview = credentials.preview(invitation, on_wait)
     except Unauthenticated:
         # A command that has succeeded can be repeated after its token has expired.
-        if is_new_address or not (layout.record.exists() and credentials.are_complete()):
+        if is_new_address or not (path_exists(layout.record) and credentials.are_complete()):
             raise
     else:
-        shared_text = preview.configuration
+        shared_text, lost = preview.configuration, [*_lost_copies(preview)]
         # A cluster can make a machine stricter, but never lets it accept a further key.
         if not (keys or os.path.lexists(layout.release_keys)):
             keys = parse_cluster_keys(preview.release_keys)
         is_listed = role != "server" or has_server_list(layout.server_data, preview.server_list)
+        has_ca = credentials.trust_ca_of(invitation)
         have_servers_moved = is_worker and set(installation.rest_urls).isdisjoint(preview.rest_urls)
         if have_servers_moved or not installation.rest_urls:
             installation = replace(installation, rest_urls=preview.rest_urls)
@@ -176,10 +182,10 @@ def plan_join(
     if "server" in installation.roles:
         server = resolve_settings(layout, installation, {}, shared_text)
     networks = server.networks(is_new=False) if server else None
-    warnings = reject_problems(check_machine(layout, installation, server, networks))
+    warnings = reject_problems(check_machine(layout, installation, server, networks)) + lost
     credentials = Credentials(layout, installation, role)
     units = services.render_units(layout, installation, server)
-    for other, warning in _locked_out_roles(credentials) if is_worker else ():
+    for other, warning in _locked_out_roles(credentials, invitation) if is_worker else ():
         del units[UNITS[other]]  # It would never become ready.
         warnings.append(warning)
     steps = [
@@ -194,7 +200,7 @@ def plan_join(
             f"join the cluster at {invitation.address}"
             + (f", and retire {invitation.replaces}" if invitation.replaces else ""),
             # A server that `decube cluster remove` has removed still has valid credentials.
-            lambda: is_listed and credentials.are_complete(),
+            lambda: is_listed and has_ca and credentials.are_complete(),
             partial(credentials.obtain, invitation, on_wait),
         ),
         *(_server_steps(layout, units) if server else []),
@@ -204,11 +210,19 @@ def plan_join(
     return Plan(installation, server, warnings, steps)
 
 
-def _locked_out_roles(joining: Credentials) -> Iterator[tuple[Role, Finding]]:
+def _lost_copies(preview: JoinResponse) -> Iterator[Finding]:
+    if names := join_abbreviated(preview.lost, _NAMES_MAX):
+        yield Finding(f"{preview.replaced} has the only copy of {names}", "keep its old disk")
+
+
+def _locked_out_roles(
+    joining: Credentials, invitation: Invitation
+) -> Iterator[tuple[Role, Finding]]:
     """Yield the other roles of a machine that need a token too, as after its retirement."""
     layout, installation = joining.layout, joining.installation
     for role in installation.roles:
-        if role != joining.role and not Credentials(layout, installation, role).are_complete():
+        own = Credentials(layout, installation, role)
+        if role != joining.role and not (own.trust_ca_of(invitation) and own.are_complete()):
             remedy = f"join again with --as {role}"
             yield role, Finding(f"the {role} of this machine has no valid credential", remedy)
 
@@ -250,7 +264,7 @@ def _agent_address_step(layout: Layout, name: str, address: str) -> Step:
     file = layout.agent_kubeconfig
     return Step(
         f"point the agent at {address}",
-        lambda: not file.exists() or has_kubeconfig_server_address(address, file),
+        lambda: not path_exists(file) or has_kubeconfig_server_address(address, file),
         partial(set_kubeconfig_server_address, address, name, file),
     )
 
@@ -305,7 +319,7 @@ def _machine_steps(
     """Yield the steps that need no cluster: programs, users, directories and the runtime."""
     if release := running_release():
         directory = releases.release_directory(layout, release)
-        if not directory.is_dir():
+        if not directory_exists(directory):
             releases.verify_release(release)
         copy = partial(releases.install_release, layout, release)
         yield Step(f"copy the release to {directory}", directory.is_dir, copy)
@@ -314,7 +328,8 @@ def _machine_steps(
             lambda: releases.current_release(layout) == directory.resolve(),
             partial(releases.select_release, layout, directory),
         )
-        yield link_step(layout.command, layout.program(installation))
+        for link in needed_links(layout):
+            yield link_step(link, layout.program(installation))
     yield _record_step(layout, installation)
     if installation.roles != ("node",):
         yield from user_steps(layout, server.location_directories() if server else ())
@@ -333,9 +348,9 @@ def _machine_steps(
 def _server_file_steps(layout: Layout, server: ServerSettings) -> Iterator[Step]:
     # Settings and manifests can contain secrets.
     write = partial(write_file, layout.settings, server.text.encode(), 0o640, SERVER_USER)
-    yield Step(f"write {layout.settings}", layout.settings.exists, write)
+    yield Step(f"write {layout.settings}", partial(path_exists, layout.settings), write)
     manifests = directory_step(layout.manifests, 0o750, group=SERVER_USER)
-    yield Step(manifests.title, layout.manifests.exists, manifests.apply)
+    yield Step(manifests.title, partial(path_exists, layout.manifests), manifests.apply)
     yield directory_step(layout.server_data, 0o700, SERVER_USER)
     yield server_data.ownership_step(layout)
     for directory, key in server.outside_directories(layout).items():

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from decube.kit.errors import Damaged
 from decube.kit.files import PARTIAL, sync_directory
+from decube.kit.presence import directory_exists, file_exists, path_exists
 from decube.kit.release import read_manifest
 
 if TYPE_CHECKING:
@@ -32,7 +33,7 @@ def verify_release(directory: Path) -> None:
     hint = "unpack or copy the release again, and check that the disk has room for it"
     for name, size in read_manifest(directory).sizes.items():
         file = directory / name
-        if not file.is_file():
+        if not file_exists(file):
             raise Damaged(f"the release is incomplete: {file} is missing", hint=hint)
         if (actual := file.stat().st_size) != size:
             message = f"the release is damaged: {file} has {actual} bytes instead of {size}"
@@ -45,7 +46,7 @@ def install_release(layout: Layout, source: Path) -> Path:
     The copy belongs to root and every user can read it, whoever has unpacked the source.
     """
     target = release_directory(layout, source)
-    if target.is_dir():
+    if directory_exists(target):
         return target
     for directory in (layout.releases.parent, layout.releases):
         directory.mkdir(parents=True, exist_ok=True)
@@ -65,7 +66,7 @@ def install_release(layout: Layout, source: Path) -> Path:
 
 def current_release(layout: Layout) -> Path | None:
     """Return the directory of the selected release, None if there is none."""
-    return layout.current_release.resolve() if layout.current_release.exists() else None
+    return layout.current_release.resolve() if path_exists(layout.current_release) else None
 
 
 def select_release(layout: Layout, release: Path) -> None:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 from decube.agent.mounts import mount_points_below
 from decube.agent.node_name import NODE_NAME_FILE
 from decube.agent.reset import NodeResetPaths, reset_node
-from decube.containers.containerd_paths import (
+from decube.cri.containerd_paths import (
     MACHINE_PATHS,
     OWN_PATHS,
     listener_pid,
@@ -24,12 +24,14 @@ from decube.containers.containerd_paths import (
 )
 from decube.installation import systemd
 from decube.installation.checks import Finding, check_foreign_units
+from decube.installation.command_links import existing_links
 from decube.installation.layout import CONTAINERD_UNIT, UNITS, UPDATER_UNIT, UPGRADE_UNIT
 from decube.installation.local_server import LocalServer
 from decube.installation.steps import Step, write_file
 from decube.installation.waiting import wait_until_working
 from decube.kit.errors import Conflict, DecubeError, Invalid, Unavailable
 from decube.kit.net.unix_sockets import OWNER_SOCKET
+from decube.kit.presence import directory_exists, path_exists
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -44,10 +46,10 @@ def check_removal(layout: Layout, *, purge: bool) -> Iterator[Finding]:
     """Find services that use the directories of an installation, but do not belong to it."""
     yield from check_foreign_units(layout)
     pid = listener_pid(layout.server_data / OWNER_SOCKET)
-    if purge and pid is not None and not (layout.units / UNITS["server"]).exists():
+    if purge and pid is not None and not path_exists(layout.units / UNITS["server"]):
         yield Finding(f"process {pid} is a server on {layout.server_data}", "stop it")
     pid = listener_pid(_below_root(layout, OWN_PATHS.socket))
-    if purge and pid is not None and not (layout.units / CONTAINERD_UNIT).exists():
+    if purge and pid is not None and not path_exists(layout.units / CONTAINERD_UNIT):
         problem = f"process {pid} is a containerd on {OWN_PATHS.root}"
         yield Finding(problem, "`decube agent reset` removes its pods, and stops it")
 
@@ -80,7 +82,7 @@ def plan_removal(layout: Layout, *, purge: bool) -> list[Step]:
         *(_delete(path) for path in credentials),
         Step(
             "remove the pods and their network",
-            lambda: not (layout.units / UNITS["node"]).exists(),
+            lambda: not path_exists(layout.units / UNITS["node"]),
             partial(_reset_node, layout),
         ),
         *(_remove_service(layout, unit) for unit in (UNITS["node"], UNITS["server"])),
@@ -93,7 +95,7 @@ def plan_removal(layout: Layout, *, purge: bool) -> list[Step]:
         steps.append(_delete(layout.users))
     programs = Step(
         f"remove the programs in {layout.releases.parent}",
-        lambda: not layout.releases.exists(),
+        lambda: not path_exists(layout.releases),
         partial(_remove_programs, layout),
     )
     return [*steps, programs]
@@ -110,7 +112,7 @@ def _containerd_roots(layout: Layout) -> list[Path]:
     """Return the roots of DeCube's containerd. An earlier release's may have become Docker's."""
     if layout.containerd_paths().root != MACHINE_PATHS.root:
         return [_below_root(layout, OWN_PATHS.root)]
-    is_installed = (layout.units / CONTAINERD_UNIT).exists()
+    is_installed = path_exists(layout.units / CONTAINERD_UNIT)
     is_shared = (systemd.is_booted() and systemd.status("containerd.service").is_loaded) or (
         not is_installed and listener_pid(MACHINE_PATHS.socket) is not None
     )
@@ -143,7 +145,7 @@ def _remove_service(layout: Layout, unit: str) -> Step:
         file.unlink()
         systemd.reload()
 
-    return Step(f"stop and remove {unit}", lambda: not file.exists(), apply)
+    return Step(f"stop and remove {unit}", lambda: not path_exists(file), apply)
 
 
 def _reset_node(layout: Layout) -> None:
@@ -151,7 +153,7 @@ def _reset_node(layout: Layout) -> None:
     systemd.disable(UNITS["node"])
     systemd.stop(UNITS["node"])
     runtime = locate_containerd(root=layout.root)
-    if (layout.units / CONTAINERD_UNIT).exists():
+    if path_exists(layout.units / CONTAINERD_UNIT):
         runtime = layout.containerd_paths()  # The record may be damaged.
         with suppress(Unavailable):
             systemd.start(CONTAINERD_UNIT)
@@ -167,7 +169,7 @@ def _reset_node(layout: Layout) -> None:
 
 def _delete(path: Path) -> Step:
     def apply() -> None:
-        if not path.is_dir():
+        if not directory_exists(path):
             path.unlink()
             return
         if mounts := [mount for mount in mount_points_below(path) if mount != path.resolve()]:
@@ -187,9 +189,9 @@ def _delete(path: Path) -> Step:
 
 
 def _has_content(path: Path) -> bool:
-    if path.is_dir() and _is_provided_by_operator(path):
+    if directory_exists(path) and _is_provided_by_operator(path):
         return any(path.iterdir())
-    return path.exists()
+    return path_exists(path)
 
 
 def _is_provided_by_operator(directory: Path) -> bool:
@@ -198,15 +200,10 @@ def _is_provided_by_operator(directory: Path) -> bool:
 
 
 def _remove_programs(layout: Layout) -> None:
-    if _is_our_command(layout):
-        layout.command.unlink()
+    for link in existing_links(layout):
+        link.unlink()
     layout.current_release.unlink(missing_ok=True)
-    if layout.releases.exists():
+    if path_exists(layout.releases):
         shutil.rmtree(layout.releases)
     with suppress(OSError):  # It may have an operator's virtual environment.
         layout.releases.parent.rmdir()
-
-
-def _is_our_command(layout: Layout) -> bool:
-    link = layout.command
-    return link.is_symlink() and link.readlink().is_relative_to(layout.current_release)

@@ -8,18 +8,19 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Literal
 
-from decube.containers.client import ContainerRuntime
-from decube.containers.containerd_config import PAUSE_IMAGE
-from decube.containers.containerd_paths import MACHINE_PATHS, listener_pid, locate_containerd
-from decube.containers.managed_containerd import (
+from decube.cri.client import ContainerRuntime
+from decube.cri.containerd_config import PAUSE_IMAGE, render_imports
+from decube.cri.containerd_paths import MACHINE_PATHS, listener_pid, locate_containerd
+from decube.cri.managed_containerd import (
     ManagedContainerd,
     cni_plugin_directories,
     generate_config,
 )
-from decube.containers.pause_image import import_pause_image
+from decube.cri.pause_image import import_pause_image
 from decube.installation.layout import CONTAINERD_UNIT
 from decube.installation.steps import Step, service_steps, write_file
 from decube.kit.errors import DecubeError, Unavailable
+from decube.kit.presence import path_exists
 from decube.kit.release import running_release
 
 if TYPE_CHECKING:
@@ -40,9 +41,9 @@ def choose_containerd(layout: Layout, choice: ContainerdChoice | None) -> str:
 
 def _prefers_machine_containerd(layout: Layout) -> bool:
     """Return whether the machine's containerd runs, and an agent needs it or has used it."""
-    if (layout.units / CONTAINERD_UNIT).exists() or listener_pid(MACHINE_PATHS.socket) is None:
+    if path_exists(layout.units / CONTAINERD_UNIT) or listener_pid(MACHINE_PATHS.socket) is None:
         return False
-    has_been_node = layout.agent_data.exists() and MACHINE_PATHS.has_run_pods()
+    has_been_node = path_exists(layout.agent_data) and MACHINE_PATHS.has_run_pods()
     return locate_containerd() == MACHINE_PATHS and (has_been_node or not running_release())
 
 
@@ -57,10 +58,11 @@ def runtime_steps(layout: Layout, installation: Installation, unit: str) -> list
 
     def write_config() -> None:
         config = asyncio.run(generate_config(plugins, paths, installation.containerd))
-        write_file(file, (_CONFIG_HEADER + config).encode())
+        imports = render_imports(layout.containerd_imports)
+        write_file(file, (_CONFIG_HEADER + imports + config).encode())
 
     return [
-        Step(f"write {file}", file.exists, write_config),
+        Step(f"write {file}", partial(path_exists, file), write_config),
         Step(
             "stop the containerd that an agent has started, without its containers",
             lambda: not of_agent.is_started_by_decube(),

@@ -20,13 +20,14 @@ from decube.installation.users import may_be_a_server, server_groups
 from decube.keyring.sources import SECRET_FILE, read_secret_lines, write_secrets
 from decube.kit.errors import Conflict, Denied
 from decube.kit.files import PARTIAL, replace_file, sync_directory
+from decube.kit.presence import path_exists
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
+    from decube.config.secret_file import SecretLines
     from decube.installation.layout import Layout
-    from decube.keyring.secret_file import SecretLines
 
 _STORE_ENTRIES: Final = ("etcd", "cluster", STORE_LOCATION_FILE)
 _RESTORED: Final = "restored"
@@ -45,18 +46,18 @@ class Restore:
 
 def has_store(layout: Layout) -> bool:
     """Return whether the data directory has the store of a server."""
-    return any((layout.server_data / name).exists() for name in _STORE_ENTRIES)
+    return any(path_exists(layout.server_data / name) for name in _STORE_ENTRIES)
 
 
 def is_restore_unfinished(layout: Layout) -> bool:
     """Return whether the restore of a snapshot was interrupted."""
-    return any((layout.server_data / name).exists() for name in (_RESTORED, _RESTORED + PARTIAL))
+    return any(path_exists(layout.server_data / name) for name in (_RESTORED, _RESTORED + PARTIAL))
 
 
 def restored_source(layout: Layout) -> str:
     """Return the snapshot from which the data directory was restored, or ""."""
     for directory in (layout.server_data / _RESTORED, layout.server_data):
-        if (directory / _SOURCE_FILE).exists():
+        if path_exists(directory / _SOURCE_FILE):
             return (directory / _SOURCE_FILE).read_text()
     return ""
 
@@ -66,7 +67,7 @@ def restore_step(layout: Layout, restore: Restore) -> Step:
     data, restored = layout.server_data, layout.server_data / _RESTORED
 
     def unpack() -> None:
-        partial, is_new = restored.with_name(_RESTORED + PARTIAL), not data.exists()
+        partial, is_new = restored.with_name(_RESTORED + PARTIAL), not path_exists(data)
         shutil.rmtree(partial, ignore_errors=True)
         data.mkdir(mode=_PRIVATE, parents=True, exist_ok=True)
         try:
@@ -78,7 +79,7 @@ def restore_step(layout: Layout, restore: Restore) -> Step:
         partial.rename(restored)
 
     def apply() -> None:
-        if not restored.exists():
+        if not path_exists(restored):
             unpack()
         for entry in restored.iterdir():
             entry.rename(data / entry.name)
@@ -86,7 +87,7 @@ def restore_step(layout: Layout, restore: Restore) -> Step:
         sync_directory(data)
 
     def is_done() -> bool:
-        return restored_source(layout) == restore.source and not restored.exists()
+        return restored_source(layout) == restore.source and not path_exists(restored)
 
     return Step(f"restore {restore.source}", is_done, apply)
 
@@ -96,10 +97,10 @@ def secret_step(layout: Layout, secrets: SecretLines) -> Step:
     file = layout.server_data / SECRET_FILE
 
     def is_done() -> bool:
-        return file.exists() and set(secrets.lines) <= set(read_secret_lines(file).lines)
+        return path_exists(file) and set(secrets.lines) <= set(read_secret_lines(file).lines)
 
     def apply() -> None:
-        if has_store(layout) or file.exists():
+        if has_store(layout) or path_exists(file):
             raise Conflict(
                 "the server on this machine has another cluster secret already",
                 hint="see `decube manual application-backups#on-new-machines`",
@@ -138,7 +139,7 @@ def outside_directory_step(directory: Path, key: str) -> Step:
     """Return the step that provides the directory of a setting. Others' files keep their owner."""
 
     def apply() -> None:
-        if directory.exists() and not _is_unclaimed(directory):
+        if path_exists(directory) and not _is_unclaimed(directory):
             raise Denied(
                 f"the user {SERVER_USER} cannot write to {directory}, the server's {key}",
                 hint=f"set {key} to a directory of its own; if all files in this one are "
@@ -146,7 +147,7 @@ def outside_directory_step(directory: Path, key: str) -> Step:
             )
         directory_step(directory, _PRIVATE, SERVER_USER).apply()
 
-    return Step(f"create {directory}", lambda: _can_server_write(directory), apply)
+    return Step(f"create {directory}", lambda: can_server_write(directory), apply)
 
 
 def _is_unclaimed(directory: Path) -> bool:
@@ -156,7 +157,8 @@ def _is_unclaimed(directory: Path) -> bool:
     return all(entry.name == "lost+found" for entry in directory.iterdir())
 
 
-def _can_server_write(directory: Path) -> bool:
+def can_server_write(directory: Path) -> bool:
+    """Return whether the server's user exists, and may write to a directory."""
     try:
         user = pwd.getpwnam(SERVER_USER)
     except KeyError:

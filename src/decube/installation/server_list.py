@@ -15,10 +15,11 @@ from typing import TYPE_CHECKING, Final, Literal
 import msgspec
 from msgspec.structs import replace
 
-from decube.keyring.secret_file import SecretLines
+from decube.config.secret_file import SecretLines
 from decube.keyring.sources import SECRET_FILE, new_secret, read_secret_lines, write_secrets
 from decube.kit.errors import Conflict, Corrupt, Denied, system_reason
 from decube.kit.files import replace_file, sync_directory
+from decube.kit.presence import path_exists
 from decube.model.joining import Server, ServerList
 
 if TYPE_CHECKING:
@@ -63,7 +64,7 @@ def read_server_state(directory: Path) -> ServerState | None:
     file = directory / SERVER_STATE_FILE
     try:
         return msgspec.json.decode(file.read_bytes(), type=ServerState)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except OSError as error:
         raise Denied(f"cannot read {file}: {system_reason(error)}") from error
@@ -95,7 +96,7 @@ def effective_backend(settings: Settings, directory: Path) -> str:
 
 def has_member_data(directory: Path) -> bool:
     """Return whether a data directory has the data of an etcd member."""
-    return (directory / _MEMBER_DIRECTORY).exists()
+    return path_exists(directory / _MEMBER_DIRECTORY)
 
 
 def has_server_list(directory: Path, servers: ServerList) -> bool:
@@ -122,7 +123,7 @@ def prepare_first_server(
         )
     if state is None:
         # An embedded store counts until its data has arrived in the database.
-        is_new = uses_postgres and not (directory / EMBEDDED_DIRECTORY).exists()
+        is_new = uses_postgres and not path_exists(directory / EMBEDDED_DIRECTORY)
         state = ServerState(
             own=own,
             backend="postgres" if is_new else "embedded",
@@ -165,7 +166,7 @@ def prepare_joining_server(directory: Path, request: JoinRequest, response: Join
     """
     state = read_server_state(directory)
     is_repeated = state is not None and state.peer_secret == response.peer_secret
-    has_embedded_data = (directory / EMBEDDED_DIRECTORY).exists()
+    has_embedded_data = path_exists(directory / EMBEDDED_DIRECTORY)
     is_member = state is not None and has_member_data(directory)
     if not is_repeated and (has_embedded_data or is_member):
         raise Conflict(
@@ -181,7 +182,7 @@ def prepare_joining_server(directory: Path, request: JoinRequest, response: Join
     write_server_state(directory, joined)
     file = directory / SECRET_FILE
     try:
-        kept = read_secret_lines(file) if file.exists() else SecretLines()
+        kept = read_secret_lines(file) if path_exists(file) else SecretLines()
         write_secrets(
             file, kept.after(*response.cluster_secrets), owner=_owner_of_new_files(directory)
         )

@@ -23,10 +23,15 @@ def load_server_settings(layout: Layout, installation: Installation) -> LoadedSe
 
 def read_service_environment(layout: Layout) -> dict[str, str]:
     """Return the variables that systemd gives to all services. Raises `Invalid`."""
+    return parse_environment_file(read_environment_file(layout))
+
+
+def read_environment_file(layout: Layout) -> str:
+    """Return the text of the file with these variables, "" without one. Raises `Invalid`."""
     try:
-        return parse_environment_file(read_text(layout.environment))
+        return read_text(layout.environment)
     except FileNotFoundError:
-        return {}
+        return ""
     except (OSError, ValueError) as error:
         reason = system_reason(error) if isinstance(error, OSError) else "it is not text"
         raise Invalid(f"cannot read {layout.environment}: {reason}") from error

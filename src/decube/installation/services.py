@@ -18,6 +18,7 @@ from decube.installation.local_server import LocalServer
 from decube.installation.server_list import has_member_data, read_server_state
 from decube.jobs.executor.main import check_access
 from decube.jobs.executor.options import ExecutorOptions
+from decube.kit.presence import path_exists
 from decube.kube.kinds import NODES
 
 if TYPE_CHECKING:
@@ -43,13 +44,13 @@ def render_units(
         server = server or resolve_settings(layout, installation, {})
         writable, earlier = server.outside_directories(layout), server.earlier_directories(layout)
         rendered[UNITS["server"]] = units.render_server_unit(
-            layout, installation, writable, earlier
+            layout, installation, writable, earlier, has_old_names=server.has_old_names
         )
     if "node" in installation.roles:
         rendered[UNITS["node"]] = units.render_agent_unit(layout, installation)
     if "executor" in installation.roles:
         rendered[UNITS["executor"]] = units.render_executor_unit(layout, installation)
-    if (layout.units / UPDATER_UNIT).exists():
+    if path_exists(layout.units / UPDATER_UNIT):
         rendered[UPDATER_UNIT] = units.render_updater_unit(layout, installation)
     return rendered
 

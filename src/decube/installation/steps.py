@@ -22,6 +22,7 @@ from decube.installation.waiting import problem_or_error, wait_until_working
 from decube.kit.errors import Conflict, Denied, Unavailable, system_reason
 from decube.kit.exit_codes import StartFailure
 from decube.kit.files import replace_file, sync_directory
+from decube.kit.presence import path_exists
 from decube.kit.process.directory_lock import lock_directory
 
 if TYPE_CHECKING:
@@ -107,7 +108,7 @@ def file_step(path: Path, content: str) -> Step:
     encoded = content.encode()
     return Step(
         f"write {path}",
-        lambda: path.exists() and path.read_bytes() == encoded,
+        lambda: path_exists(path) and path.read_bytes() == encoded,
         partial(write_file, path, encoded),
     )
 
@@ -141,7 +142,7 @@ def is_owned_by(path: Path, user: str) -> bool:
     """Return whether a file and a user exist, and the file is the user's."""
     try:
         return path.stat().st_uid == pwd.getpwnam(user).pw_uid
-    except (KeyError, FileNotFoundError):
+    except KeyError, FileNotFoundError:
         return False
 
 
@@ -156,7 +157,7 @@ def service_steps(
 
     def is_current() -> bool:
         status = systemd.status(name)
-        changed_s = max(path.stat().st_mtime for path in (file, *inputs) if path.exists())
+        changed_s = max(path.stat().st_mtime for path in (file, *inputs) if path_exists(path))
         return status.is_enabled and not status.has_exited and changed_s <= status.started_at_s
 
     def is_done() -> bool:

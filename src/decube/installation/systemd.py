@@ -12,6 +12,7 @@ from typing import Final
 
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Unavailable, system_reason
+from decube.kit.presence import directory_exists
 
 _BOOTED: Final = Path("/run/systemd/system")
 _PROPERTIES: Final = (
@@ -56,7 +57,7 @@ class UnitStatus:
 
 def is_booted() -> bool:
     """Return whether systemd manages this machine, like `sd_booted`."""
-    return _BOOTED.is_dir()
+    return directory_exists(_BOOTED)
 
 
 def status(unit: str) -> UnitStatus:

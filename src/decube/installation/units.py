@@ -10,7 +10,7 @@ import os
 from importlib import resources
 from typing import TYPE_CHECKING, Final
 
-from decube.containers.containerd_config import ENVIRONMENT
+from decube.cri.containerd_config import ENVIRONMENT
 from decube.installation.layout import JOB_USER
 from decube.installation.server_list import SERVER_STATE_FILE
 
@@ -111,16 +111,28 @@ def render_server_unit(
     installation: Installation,
     writable: Collection[Path] = (),
     earlier: Iterable[Path] = (),
+    *,
+    has_old_names: bool = False,
 ) -> str:
     """Return the server's unit.
 
     Besides its data directory, it may write to `writable`, and to those of `earlier` that exist.
+    With `has_old_names`, it first rewrites them in the settings; see `old_settings`.
     """
     command = [layout.program(installation), "up", "--config", layout.settings]
     for key, value in server_identity(installation).items():
         command += ["--set", f"{key}={value}"]
+    start = [f"ExecStart={_command_line(command)}"]
+    if has_old_names:
+        # "+" runs it as root. With "-", a failure leaves it to the server to name the old keys.
+        rewrite = _command_line([layout.program(installation), "upgrade", "--rewrite-settings"])
+        start.insert(0, f"ExecStartPre=-+{rewrite}")
     paths = [f"ReadWritePaths={_quote(path)}" for path in (layout.server_data, *writable)]
     paths += [f"ReadWritePaths=-{_quote(path)}" for path in earlier]
+    paths += [
+        "# `decube backups location set` can choose a directory there that this user may write.",
+        "ReadWritePaths=-/mnt -/media -/srv -/var/backups",
+    ]
     # Folders in a shared directory pass on its group, by their setgid bit.
     setgid = {"RestrictSUIDSGID": ["RestrictSUIDSGID=no"]} if writable else {}
     template = resources.files(__package__).joinpath("decube.service").read_text()
@@ -133,7 +145,7 @@ def render_server_unit(
                 "# Without its data, the server would start an empty cluster.",
                 f"AssertPathExists={layout.server_data / SERVER_STATE_FILE}",
             ],
-            "ExecStart": [f"ExecStart={_command_line(command)}"],
+            "ExecStart": start,
             "StateDirectory": [
                 "# StateDirectory= could give the agent's volumes to the server's user.",
                 *paths,

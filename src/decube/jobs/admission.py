@@ -6,15 +6,15 @@ namespace can only shrink. Without the orchestrator there are no Namespaces, and
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, override
 
 import msgspec
 from msgspec.structs import replace
-from typing_extensions import override
 
 from decube.jobs.namespaces import namespace_of_object
 from decube.kit.errors import Conflict, Corrupt, NotFound
-from decube.objects.kind import ROOT, T
+from decube.model.metadata import Resource
+from decube.objects.kind import ROOT
 from decube.objects.objects import NO_COMPANIONS, Companions, Objects
 from decube.store.types import Compare, KeyRange, RangeRequest, has_revision
 
@@ -86,7 +86,7 @@ class NamespaceAdmission:
         return Admitted(state.uid, (is_unchanged,))
 
 
-class AdmittedObjects(Objects[T]):
+class AdmittedObjects[T: Resource](Objects[T]):
     """Objects with qualified names, whose creation passes `admission` once that is set."""
 
     admission: NamespaceAdmission | None = None

@@ -41,7 +41,7 @@ def selects(pattern: str, name: str) -> bool:
 def is_declared(pattern: str, results: Sequence[str]) -> bool:
     """Return whether a pattern can select a file of a task with these `results`."""
     globs = pattern.split("/")
-    return any(all(map(_may_overlap, globs, result.split("/"))) for result in results)
+    return any(all(map(_may_overlap, globs, result.split("/"), strict=False)) for result in results)
 
 
 def _may_overlap(first: str, second: str) -> bool:

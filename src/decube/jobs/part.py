@@ -7,12 +7,15 @@ from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from decube.access.namespace_trust import NamespaceTrust
 from decube.access.permissions import Permission
 from decube.access.run_tokens import RunTokenHooks
 from decube.jobs.admission import AdmittedObjects, NamespaceAdmission
 from decube.jobs.api.authorization import JobAuthorization
 from decube.jobs.api.local_access import LocalAccess
+from decube.jobs.api.owners import Owners
 from decube.jobs.api.resources import StoredJobResources
+from decube.jobs.api.rest.actions import ActionRoutes
 from decube.jobs.api.rest.authentication import authenticated
 from decube.jobs.api.rest.choices import ChoiceRoutes
 from decube.jobs.api.rest.executors import ExecutorLabelRoutes, ExecutorRoutes
@@ -60,6 +63,7 @@ from decube.jobs.quotas import JobQuotas
 from decube.jobs.runs.dispatch.dispatcher import Dispatcher
 from decube.jobs.runs.dispatch.environment import EnvironmentBuilder
 from decube.jobs.runs.dispatch.sessions import ExecutorSessions
+from decube.jobs.runs.dispatch.unsupported_images import fail_unsupported_images
 from decube.jobs.runs.history import RunHistory
 from decube.jobs.runs.indexer import RunIndexer
 from decube.jobs.runs.service import RunService
@@ -103,6 +107,7 @@ if TYPE_CHECKING:
     from decube.objects.objects import Objects
     from decube.store.protocol import Store
 _LOST_EXECUTORS_INTERVAL_S: Final = 1.0
+_UNSUPPORTED_IMAGES_INTERVAL_S: Final = 10.0
 _GARBAGE_COLLECTION_INTERVAL_S: Final = 60.0
 
 
@@ -140,7 +145,8 @@ def _open_secrets(
 ) -> tuple[SecretService, SecretSources]:
     cipher, vault = SecretCipher(needs.keyring), VaultClient(needs.settings.jobs.vault)
     shared = SharedSecretService(needs.store, cipher, needs.unreadable, admission)
-    sources = SecretSources(shared, needs.kubernetes_secrets, vault, SystemClock())
+    trust = NamespaceTrust(needs.store)
+    sources = SecretSources(shared, needs.kubernetes_secrets, vault, trust.require, SystemClock())
     secrets = SecretService(needs.store, cipher, needs.unreadable)
     secrets.quotas = admission.quotas
     return secrets, sources
@@ -168,7 +174,6 @@ class JobsPart(Part):
         dispatcher = Dispatcher(
             storage, sessions, environments.for_batch, clock, settings.node.id, quotas=quotas
         )
-        dispatcher.reconciler.limits_of = runs.limits_of
         dispatcher.labels.is_enforced = lambda: needs.guard.is_on
         authorization = JobAuthorization(needs.guard, storage, dispatcher.runs, catalog)
         runs.authorize_read = authorization.authorize_read
@@ -180,12 +185,12 @@ class JobsPart(Part):
         artifacts = ArtifactService(files, storage, environments.build)
         runs.inputs_of, dispatcher.assigner.result_bytes_max = artifacts.inputs_of, files.bytes_max
         artifacts.grants_namespace = dispatcher.labels.grants_namespace
-        dispatcher.reconciler.restore_artifacts = artifacts.restore
 
         stored_schedules = AdmittedObjects(store, SCHEDULES, unreadable, clock=clock, ids=ids)
         submitter = QueueSubmitter(runs, catalog, dispatcher)
-        launcher = ScheduleLauncher(stored_schedules, submitter)
-        delivery = LazyDelivery(settings.merged_notifications(), catalog.secret)
+        owners = Owners(store, needs.guard)
+        launcher = ScheduleLauncher(stored_schedules, submitter, owners.of_schedule)
+        delivery = LazyDelivery(settings.notifications, catalog.secret)
         stored_triggers = AdmittedObjects(store, TRIGGERS, unreadable, clock=clock, ids=ids)
         stored_schedules.admission = stored_triggers.admission = admission
         runs.admission = artifacts.admission = admission
@@ -196,6 +201,7 @@ class JobsPart(Part):
         self.services = JobServices(
             access=access,
             authorization=authorization,
+            owners=owners,
             jobs=jobs,
             catalog=catalog,
             secrets=secrets,
@@ -227,6 +233,9 @@ class JobsPart(Part):
         needs, services, clock, storage = self._needs, self.services, self._clock, self._storage
         store, unreadable, settings = needs.store, needs.unreadable, needs.settings
         triggers, runs = services.triggers, services.runs
+        reconciler = services.dispatcher.reconciler
+        reconciler.limits_of = runs.limits_of
+        reconciler.restore_artifacts = services.artifacts.restore
         quotas = services.dispatcher.queue.limits.quotas
         file_history_s = min(settings.jobs.file_history.seconds, settings.jobs.history.seconds)
         self._file_retention = FileRetention(files.own_location, store, file_history_s, clock)
@@ -237,6 +246,7 @@ class JobsPart(Part):
         self._pause = services.dispatcher.sessions.pause
         self._registrations = OctaviusRegistrations(store, services.secrets, unreadable)
         self._receiver = DeliveryReceiver(store, stored_triggers, triggers, runs, clock)
+        self._receiver.current_owner = services.owners.current
         self._deliveries = DeliveryRetention(store, stored_triggers, self._is_leader, clock)
         self._metrics = AutomationMetrics(store, unreadable, self._receiver, self._sender)
         self._register_metrics(needs.metrics)
@@ -249,7 +259,7 @@ class JobsPart(Part):
         needs, services = self._needs, self.services
         computed = ComputedChoices(needs.guard, services.history, self._clock)
         self.computed_choices = computed
-        choices = ChoiceService(services.jobs.get, computed, services.dispatcher.sessions)
+        choices = ChoiceService(services.jobs.get, computed, services.dispatcher)
         services.jobs.authorize_choices = computed.authorize_publisher
         services.runs.admit_choices = choices.admit_run
         services.schedules.admit_choices = services.triggers.admit_choices = choices.admit_stored
@@ -269,7 +279,7 @@ class JobsPart(Part):
         self.services.dispatcher.assigner.cluster_of = tokens.cluster_of
         needs.run_tokens.authenticate = tokens.authenticate
         url = needs.settings.jobs.oidc_issuer
-        issuer = OidcIssuer(url, secrets, self._clock, RandomIds())
+        issuer = OidcIssuer(url, secrets, NamespaceTrust(needs.store), self._clock, RandomIds())
         self._oidc = OidcRoutes(issuer, lambda: needs.run_tokens.accounts is not None)
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:
@@ -284,10 +294,11 @@ class JobsPart(Part):
             SecretRoutes(services),
             SharedSecretRoutes(services.shared_secrets, services.jobs),
             LogRoutes(services.logs, streams, self.cors, services.authorization.authorize_log),
-            FileRoutes(services.artifacts),
+            FileRoutes(services.artifacts, services.authorization),
             PruningRoutes(Pruner(self._storage, services.logs), self._clock),
             RunRoutes(services, streams),
             StepRoutes(services),
+            ActionRoutes(services),
             ExecutorRoutes(services.dispatcher, streams),
             ExecutorLabelRoutes(self._needs.store),
             TrustRoutes(self._needs.store, self._clock),
@@ -322,6 +333,7 @@ class JobsPart(Part):
             Task("runs", self.services.dispatcher.run),
             Task("schedule-metrics", self._metrics.run),
             Task("lost-executors", self._detect_lost_executors),
+            Task("unsupported-images", self._fail_unsupported_images),
             Task("old-runs", self._collect_garbage),
             Task("workflows", partial(when_known, self.services.workflows.engine.run)),
             Task("schedules", partial(when_known, self._timer.run)),
@@ -387,6 +399,13 @@ class JobsPart(Part):
             if self._is_leader():
                 await self.services.dispatcher.handle_lost_executors()
 
+    async def _fail_unsupported_images(self) -> None:
+        dispatcher = self.services.dispatcher
+        while True:
+            await self._clock.sleep(_UNSUPPORTED_IMAGES_INTERVAL_S)
+            if self._is_leader():
+                await fail_unsupported_images(dispatcher, self._storage, self._clock.now())
+
     async def _collect_garbage(self) -> None:
         """Periodically free the slots of deleted runs, delete what has expired, and index runs."""
         retention = timedelta(seconds=self._needs.settings.jobs.history.seconds)
@@ -398,6 +417,7 @@ class JobsPart(Part):
             await self._receiver.forget_deleted_triggers()
             if is_leader():
                 await self._storage.free_slots()
+                await self.services.dispatcher.known.prune()
                 await delete_expired_failures(self._needs.store, self._clock.now())
                 await history.remove(self._clock.now() - retention, is_leader)
             if is_leader():

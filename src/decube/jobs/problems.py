@@ -17,13 +17,14 @@ from decube.jobs.runs.dispatch.matching import labels_required_by
 from decube.jobs.runs.history import RunQuery
 from decube.jobs.runs.states import awaits_decision
 from decube.jobs.schedules.types import next_times
+from decube.kit.errors import Corrupt, Denied
 from decube.kit.tasks import cooperative_batches
 from decube.model.problems import PACKAGE_REPLACED, Problem
-from decube.model.run_states import FAILED_RUN_STATES
+from decube.model.runs import FAILED_RUN_STATES
 from decube.model.timestamps import rfc3339
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping
+    from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
 
     from decube.access.users import User
     from decube.jobs.api.services import JobServices
@@ -55,10 +56,8 @@ class JobProblems:
     async def of_schedules(self) -> list[Problem]:
         """Return the problems of all schedules."""
         schedules, now = await self._all_schedules(), self._clock.now()
-        return [
-            *find_missed_schedules(schedules, now),
-            *find_orphaned_schedules(schedules, self._services.access.has_role_for_runs, now),
-        ]
+        orphaned = find_orphaned_schedules(schedules, self._services.owners.of_schedule, now)
+        return [*find_missed_schedules(schedules, now), *[problem async for problem in orphaned]]
 
     async def _all_schedules(self) -> list[Schedule]:
         return [schedule async for schedule in self._services.schedules.scan()]
@@ -143,7 +142,7 @@ def find_missed_schedules(schedules: Iterable[Schedule], now: datetime) -> Itera
         name, status = schedule.metadata.name, schedule.status
         missed = status.last_missed_time
         is_last = missed == status.last_time
-        if missed and not schedule.spec.paused and (is_last or _is_recent(missed, now)):
+        if missed and not schedule.spec.is_paused and (is_last or _is_recent(missed, now)):
             yield Problem(
                 kind="Schedule",
                 resource="schedules",
@@ -157,23 +156,27 @@ def find_missed_schedules(schedules: Iterable[Schedule], now: datetime) -> Itera
             )
 
 
-def find_orphaned_schedules(
-    schedules: Iterable[Schedule], may_create_runs: Callable[[User, str], bool], now: datetime
-) -> Iterator[Problem]:
-    """Yield a warning for each active schedule whose owner may not create runs."""
+async def find_orphaned_schedules(
+    schedules: Iterable[Schedule], owner_of: Callable[[Schedule], Awaitable[User]], now: datetime
+) -> AsyncIterator[Problem]:
+    """Yield a warning for each schedule that will miss its next time because of its owner."""
     for schedule in schedules:
-        name, spec = schedule.metadata.name, schedule.spec
-        if not may_create_runs(spec.owner, spec.job) and next_times(schedule, now, 1):
-            yield Problem(
-                kind="Schedule",
-                resource="schedules",
-                name=short_name(name),
-                namespace=namespace_of(name),
-                severity="warning",
-                reason="OwnerDenied",
-                message=f"still runs {spec.job} as {spec.owner.name}, who may not create runs",
-                next_step=f"run `decube jobs schedule remove {name}`, and create it anew if needed",
-            )
+        name, source = schedule.metadata.name, schedule.spec.manager
+        command = f"sources update {source}" if source else f"schedule resume {name}"
+        try:
+            await owner_of(schedule)
+        except (Denied, Corrupt) as error:
+            if next_times(schedule, now, 1):
+                yield Problem(
+                    kind="Schedule",
+                    resource="schedules",
+                    name=short_name(name),
+                    namespace=namespace_of(name),
+                    severity="warning",
+                    reason="OwnerDenied",
+                    message=f"starts no runs: {error.message}",
+                    next_step=f"remove it, or own it with `decube jobs {command}`",
+                )
 
 
 def find_failed_runs(runs: Iterable[Run], now: datetime) -> Iterator[Problem]:

@@ -44,9 +44,13 @@ SECRET_FILES_FEATURE: Final = "secret-files"  # noqa: S105 - a name
 """The feature of executors that obey `Assignment.secret_files`."""
 IDENTITY_FEATURE: Final = "service_account"
 """The feature of executors that give a run the kubeconfig of its ServiceAccount."""
+IMAGES_FEATURE: Final = "images"
+"""That of all runtimes but `process`. The server derives it, so no release has to declare it."""
 TOKEN_VARIABLE: Final = "DECUBE_TOKEN"  # noqa: S105 - a name, not a secret
 ISOLATION_FEATURE: Final = "isolation"
 """That of executors on which a job cannot read the secrets and files of another namespace."""
+EARLIER_ISOLATION_LABEL: Final = "decube.io/earlier-isolation"
+"""Marks upgraded executors whose operator has not chosen an `--isolation` yet."""
 
 SESSION_OVER: Final = "session_over"
 """The `reason` of the 409 response to a request in an expired session."""
@@ -89,8 +93,8 @@ class AttemptId(msgspec.Struct, frozen=True):
 class Session(msgspec.Struct, frozen=True):
     """The response to a registration. The executor must stop the stale attempts in `stop`.
 
-    If `takes_reports` is set, the server accepts reports inside a `WorkRequest`. Servers of release
-    a9347073 send no `ttl_seconds`.
+    `takes_reports` tells executors before 0.9.0 to send reports inside a `WorkRequest`.
+    `ttl_seconds` is the outage that jobs outlast, which is shorter than the lease.
     """
 
     session: str

@@ -16,7 +16,7 @@ I/O and is idempotent: partly repaired rows yield the same result.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 from msgspec.structs import replace
@@ -31,18 +31,17 @@ from decube.jobs.runs.types import Run
 from decube.jobs.schedules.types import SCHEDULES, Schedule, due_time
 from decube.jobs.scripts import SCRIPTS_PREFIX, scripts_key
 from decube.jobs.triggers.recovery import TRIGGER_PREFIXES, plan_triggers
+from decube.kit.documents.unknown_fields import keep_unknown_fields
 from decube.kit.errors import DecubeError
 from decube.model.recovery import Outcome, RecoveryPlan, Rollback, key_suffix, rows_with_prefix
 from decube.model.timestamps import rfc3339
 from decube.objects.kind import ROOT
-from decube.objects.unknown_fields import keep_unknown_fields
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
     from datetime import datetime
 
 
-T = TypeVar("T")
 _RUNS: Final = RUNS.root.encode()
 _FINISHED: Final = FINISHED_RUNS.root.encode()
 _SCHEDULES: Final = SCHEDULES.root.encode()
@@ -191,7 +190,7 @@ def _with_later_pause(
 def _format_due_launch_time(schedule: Schedule, now: datetime) -> str:
     try:
         due = due_time(schedule, now)
-    except (ValueError, TypeError, DecubeError):
+    except ValueError, TypeError, DecubeError:
         return ""  # the timer cannot start it either
     return "" if due is None else rfc3339(due.astimezone(now.tzinfo))
 
@@ -228,14 +227,14 @@ def _finished_run_key(key: bytes) -> bytes:
     return _FINISHED + key.removeprefix(_RUNS)
 
 
-def _try_decode_json(value: bytes, kind: type[T]) -> T | None:
+def _try_decode_json[T](value: bytes, kind: type[T]) -> T | None:
     try:
         return msgspec.json.decode(value, type=kind)
     except msgspec.DecodeError:
         return None
 
 
-def _encode_keeping_unknown_fields(value: bytes, old: T, new: T) -> bytes:
+def _encode_keeping_unknown_fields[T](value: bytes, old: T, new: T) -> bytes:
     """Encode a changed object, preserving the fields that only a newer release knows."""
     old_json, new_json = (
         msgspec.json.decode(msgspec.json.encode(version)) for version in (old, new)

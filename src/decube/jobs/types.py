@@ -19,6 +19,7 @@ ParameterType = Literal["string", "integer", "number", "boolean", "file"]
 TIMEOUT_S_DEFAULT: Final = 3600
 APPROVAL_TIMEOUT_S_DEFAULT: Final = 24 * 3600
 APPROVAL_VALID_S_DEFAULT: Final = 24 * 3600
+LOSSES_MAX_DEFAULT: Final = 5
 PRIORITY_DEFAULT: Final = 50
 PRIORITY_MAX: Final = 100
 OUTPUTS_MAX: Final = 100
@@ -148,16 +149,26 @@ class Retries(msgspec.Struct, frozen=True, omit_defaults=True):
     """The retry policy of a run, for failures and for lost executors.
 
     If `exit_codes` is set, only failures with these codes are retried. The delay doubles with each
-    retry, up to `delay_seconds_max`. After `lost_max` lost executors, a run with `on_lost: retry`
-    ends as LOST, because the job may be what kills them; 0 means no limit. The first loss has no
-    delay.
+    retry, up to `delay_seconds_max`. After `lost_max` lost executors, by default 5, a run with
+    `on_lost: retry` ends as LOST, because the job may be what kills them; 0 means no limit. The
+    first loss has no delay.
     """
 
     max: int = 0
-    lost_max: int = 5
+    lost_max: int | None = None
     exit_codes: tuple[int, ...] = ()
     delay_seconds: int = 10
     delay_seconds_max: int = 600
+
+    @property
+    def losses_max(self) -> int:
+        """The number of lost executors that ends a run; 0 means no limit."""
+        return LOSSES_MAX_DEFAULT if self.lost_max is None else self.lost_max
+
+    @property
+    def covers_losses(self) -> bool:
+        """Whether it says that the job can be repeated, however an attempt has ended."""
+        return self.lost_max is not None or (self.max > 0 and not self.exit_codes)
 
 
 class Notification(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -203,6 +214,7 @@ class Task(msgspec.Struct, frozen=True, omit_defaults=True):
     `timeout_seconds` 0 means no limit. `on_lost` applies when the executor is lost: `retry` stops
     the job there and requeues the run; `fail` stops it, and the run ends as LOST; `keep` lets it
     continue, and no new attempt starts until its executor reports or an administrator decides.
+    The default is `fail`, or `retry` if `retries` has `lost_max`, or `max` for all exit codes.
     `log_bytes_max` 0 means the server's limit; `memory_bytes` and `cpus` 0 mean no limit.
 
     `outputs` names the values that a successful run writes to the file `$DECUBE_OUTPUTS`, and
@@ -216,7 +228,7 @@ class Task(msgspec.Struct, frozen=True, omit_defaults=True):
     command: tuple[str, ...] = ()
     requires: dict[str, str] = {}
     timeout_seconds: int = TIMEOUT_S_DEFAULT
-    on_lost: OnLost = "retry"
+    on_lost: OnLost | None = None
     retries: Retries = Retries()
     log_bytes_max: int = 0
     memory_bytes: int = 0
@@ -224,6 +236,11 @@ class Task(msgspec.Struct, frozen=True, omit_defaults=True):
     outputs: tuple[str, ...] = ()
     results: tuple[str, ...] = ()
     service_account: str = ""
+
+    @property
+    def loss_policy(self) -> OnLost:
+        """`on_lost`, or its default. Only the job's author knows whether it can run twice."""
+        return self.on_lost or ("retry" if self.retries.covers_losses else "fail")
 
 
 class StepInput(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -265,10 +282,11 @@ class StepCondition(msgspec.Struct, frozen=True, omit_defaults=True):
 class FanOut(msgspec.Struct, frozen=True, omit_defaults=True):
     """Runs a step once on each executor that has the labels of its `requires` when it starts.
 
-    With `machines_of`, the machines are instead those on which that earlier step ran. The step
-    fails if fewer than `machines_min` match for `wait_seconds`. `parallel_max` limits how many run
-    at once; 0 means no limit. After more than `failures_max` failures no further machine starts,
-    and the step fails. A machine fails if its executor stays disconnected for `wait_seconds`.
+    Known executors that are down count too, unless `connected_only` is set. With `machines_of`,
+    the machines are instead those on which that earlier step ran. The step fails if fewer than
+    `machines_min` are connected for `wait_seconds`. `parallel_max` limits how many run at once; 0
+    means no limit. After more than `failures_max` failures no further machine starts, and the step
+    fails. A machine fails if its executor stays disconnected for `wait_seconds`.
     """
 
     parallel_max: int = 0
@@ -276,6 +294,7 @@ class FanOut(msgspec.Struct, frozen=True, omit_defaults=True):
     machines_min: int = 1
     machines_of: str = ""
     wait_seconds: int = 60
+    connected_only: bool = False
 
 
 class ForEach(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -369,8 +388,9 @@ class JobSpec(Task, frozen=True, omit_defaults=True):
     """The specification of a job: its task, parameters, permissions and concurrency limits.
 
     Members of `authorized_groups` may run it; if that is empty, everybody who may create runs.
-    With `restrict_logs`, only they may read its logs.
+    With `restrict_logs`, only they may read its logs and result files.
     `max_running` limits how many of its runs are active at once; the others wait. 0 means no limit.
+    The default is 1 for a workflow with an approval or a fan-out, and otherwise 0.
     `max_running_by_label` limits the runs of all jobs that share the value of a label: with
     `{"database": 1}` and the label `database=orders`, one run at a time works on `orders`. The job
     must have these labels.
@@ -388,7 +408,7 @@ class JobSpec(Task, frozen=True, omit_defaults=True):
     organization: str = ""
     notify: tuple[Notification, ...] = ()
     priority: int = PRIORITY_DEFAULT
-    max_running: int = 0
+    max_running: int | None = None
     max_running_by_label: dict[str, int] = {}
     steps: tuple[Step, ...] = ()
     workflow_timeout_seconds: int = 0

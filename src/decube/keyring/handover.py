@@ -26,7 +26,14 @@ from decube.keyring.keys import Keys
 from decube.keyring.sources import derive_cluster_secret, write_secrets
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, DecubeError, system_reason
-from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn, WatchRequest, has_revision
+from decube.store.row_format import RAW
+from decube.store.table import Table, commit, provided
+from decube.store.types import (
+    KeyRange,
+    RangeRequest,
+    WatchRequest,
+    is_absent,
+)
 
 if TYPE_CHECKING:
     from decube.keyring.sources import SecretSources
@@ -34,7 +41,8 @@ if TYPE_CHECKING:
     from decube.store.types import KeyValue
 
 PREFIX: Final = b"/decube/keyring-handover/"
-_OFFER_KEY: Final = PREFIX + b"offer"
+_MESSAGES: Final = Table(PREFIX, RAW, "the handover of the cluster secret")
+_OFFER: Final = _MESSAGES.row("offer")
 _REQUEST: Final = b"request "
 _RESPONSE: Final = b"response "
 _SIGNATURE_BYTES: Final = 32
@@ -59,9 +67,8 @@ class SecretHandover:
         """Announce the handover if this server may be the first to import its key files."""
         if self._is_new() and self._sources.read().keys:
             deadline = b"%d" % (_CLOCK.unix_s() + _DURATION_S)
-            is_first = (has_revision(rows.KEY, 0), has_revision(_OFFER_KEY, 0))
             with suppress(DecubeError):  # a server on a full store must start
-                await self._store.txn(Txn(compares=is_first, success=(Put(_OFFER_KEY, deadline),)))
+                await commit(self._store, provided(is_absent(rows.KEY)), _OFFER.creating(deadline))
 
     async def ask(self) -> bool:
         """Ask once for the stored keyring's secret; return whether it is now in this one's file."""
@@ -126,7 +133,7 @@ class SecretHandover:
         return ""
 
     async def _is_offered(self) -> bool:
-        found = await self._own.range(RangeRequest(range=KeyRange(_OFFER_KEY), serializable=True))
+        found = await self._own.range(RangeRequest(range=KeyRange(_OFFER.key), serializable=True))
         return any(row.value.isdigit() and float(row.value) > _CLOCK.unix_s() for row in found.kvs)
 
     def _signing_keys(self) -> Keys:
@@ -158,11 +165,12 @@ class SecretHandover:
         import pyrage  # noqa: PLC0415 - only after an upgrade
 
         identity = pyrage.x25519.Identity.generate()
-        key = PREFIX + str(identity.to_public()).encode()
+        message = _MESSAGES.row(str(identity.to_public()))
+        key = message.key
         deadline_s, secret = _CLOCK.monotonic_s() + _WAIT_S_MAX, ""
         while not secret and _CLOCK.monotonic_s() < deadline_s:
             with suppress(DecubeError, pyrage.DecryptError):
-                await self._store.txn(Txn(success=(Put(key, self._sign(_REQUEST, key)),)))
+                await message.overwrite(self._store, self._sign(_REQUEST, key))
                 await _CLOCK.sleep(_INTERVAL_S)
                 for row in (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs:
                     if encrypted := self._verify(_RESPONSE, row):
@@ -170,7 +178,7 @@ class SecretHandover:
                         secret = sent if rows.secret_id(sent) == secret_id else ""
             await _CLOCK.sleep(0 if secret else _INTERVAL_S)
         with suppress(DecubeError):
-            await self._store.txn(Txn(success=(Delete(KeyRange(key)),)))
+            await message.discard(self._store)
         return secret
 
     async def _respond(self, request: KeyValue) -> None:
@@ -183,7 +191,6 @@ class SecretHandover:
             encrypted = pyrage.encrypt(secret.encode(), [pyrage.x25519.Recipient.from_str(name)])
         except pyrage.RecipientError:
             return
-        response = Put(request.key, self._sign(_RESPONSE, request.key, encrypted))
-        unchanged = has_revision(request.key, request.mod_revision)
-        if (await self._store.txn(Txn(compares=(unchanged,), success=(response,)))).succeeded:
+        response = self._sign(_RESPONSE, request.key, encrypted)
+        if await commit(self._store, _MESSAGES.row(name).replacing(request.mod_revision, response)):
             _log.warning("gave the cluster secret to a server that shares a key", recipient=name)

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 KeyName = Literal["etcd-ca", "cluster-secret", "ca", "ingress-ca", "tokens", "secrets", "jobs"]
 Phase = Literal["pending", "prepare", "trust", "issue", "distrust", "done"]
 Ignorable = Literal["nodes", "executors", "pods", "runs", "users", "values"]
-"""The kinds of dependents that a rotation can leave behind. Running servers are not among them."""
+"""The kinds of dependents that a rotation can leave behind. Running machines never are."""
 
 _USUAL: Final[tuple[Phase, ...]] = ("pending", "trust", "issue", "distrust", "done")
 PHASES: Final[Mapping[KeyName, tuple[Phase, ...]]] = {
@@ -37,7 +37,6 @@ NODE_KEYS: Final[tuple[KeyName, ...]] = ("ca", "tokens")
 """The keys whose phases agents must follow."""
 RECORDS_PREFIX: Final = b"/decube/kubernetes/key-rotation/"
 """The rows in which servers and executors report on running rotations."""
-EXECUTOR_CONFIRMATIONS: Final = RECORDS_PREFIX + b"executors/"
 
 
 def requested_annotation(name: KeyName) -> str:
@@ -58,18 +57,23 @@ class Confirmation(msgspec.Struct, frozen=True):
 
 
 class Dependent(msgspec.Struct, frozen=True):
-    """Something that keeps a rotation in its phase, with the reason and the next step."""
+    """Something that keeps a rotation in its phase, with the reason and the next step.
+
+    A node or an executor that `is_running` is awaited even if its kind is ignored.
+    """
 
     kind: Ignorable | Literal["servers", "keys"]
     name: str
     reason: str
+    is_running: bool = False
 
 
 class KeyStatus(msgspec.Struct, frozen=True, kw_only=True):
     """A CA or key, and its latest rotation. `phase` is "" if there has been none.
 
     `id` is that of the key in use; for a CA, the SHA-256 of its certificate. `since` is the start
-    of the phase. `dependents` has the first of `dependent_count`.
+    of the phase. `dependents` has the first of `dependent_count`. `left_behind` names the
+    dependents that the rotation has not waited for, like `nodes/worker-1`.
     """
 
     name: KeyName
@@ -80,6 +84,7 @@ class KeyStatus(msgspec.Struct, frozen=True, kw_only=True):
     ignored: tuple[Ignorable, ...] = ()
     dependents: tuple[Dependent, ...] = ()
     dependent_count: int = 0
+    left_behind: tuple[str, ...] = ()
 
 
 class KeyringStatus(msgspec.Struct, frozen=True):

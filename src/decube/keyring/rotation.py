@@ -24,7 +24,8 @@ from decube.keyring.phases import Ignorable, Phase
 class Rotation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The latest rotation of a key. `old` and `new` are secrets, or ids of those kept elsewhere.
 
-    `replaced` has the fingerprints of earlier CAs.
+    `replaced` has the fingerprints of earlier CAs, and `left_behind` the ignored dependents.
+    `user` has started it.
     """
 
     generation: int
@@ -35,6 +36,8 @@ class Rotation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     changed_s: float = 0.0
     ignored: tuple[Ignorable, ...] = ()
     replaced: tuple[str, ...] = ()
+    left_behind: tuple[str, ...] = ()
+    user: str = ""
 
     def __repr__(self) -> str:
         return f"Rotation({self.generation}, {self.phase})"

@@ -45,13 +45,13 @@ class KeyringRow(msgspec.Struct, frozen=True):
     def decrypt(self, secret: str) -> Keys:
         """Return the keys, given the secret with `secret_id`. Raises `Corrupt`."""
         return msgspec.json.decode(
-            _encryption_from_secret(secret).decrypt(self.keys, _FIELD, KEY), type=Keys
+            encryption_from_secret(secret).decrypt(self.keys, _FIELD, KEY), type=Keys
         )
 
 
 def encode(keys: Keys, secret: str) -> bytes:
     """Encrypt the keys with the cluster secret, and encode them as the row's value."""
-    encrypted = _encryption_from_secret(secret).encrypt(msgspec.json.encode(keys), _FIELD, KEY)
+    encrypted = encryption_from_secret(secret).encrypt(msgspec.json.encode(keys), _FIELD, KEY)
     return msgspec.json.encode(KeyringRow(secret_id(secret), keys.ids(), encrypted))
 
 
@@ -83,14 +83,15 @@ async def read_keyring_row(
 
 def secret_id(secret: str) -> str:
     """Return the id of a cluster secret."""
-    return _encryption_from_secret(secret).ids[0]
+    return encryption_from_secret(secret).ids[0]
 
 
 @lru_cache(maxsize=64)
-def _encryption_from_secret(secret: str) -> Encryption:
+def encryption_from_secret(secret: str) -> Encryption:
+    """Return the encryption by a cluster secret."""
     # A setting can end with a line break, which the operator's copy in a file loses.
     content = secret.strip().encode(errors="surrogateescape")
     if len(content) < SECRET_BYTES_MIN:
-        # `cluster.secret` has no minimum length, so guessing a short one must be expensive.
+        # A person may have chosen it, so guessing must be expensive.
         content = hashlib.scrypt(content, salt=_PURPOSE.encode(), n=1 << 14, r=8, p=1)
     return Encryption((content,), _PURPOSE)

@@ -18,10 +18,10 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from decube.config.secret_file import CONFIRM_HINT, SecretLines
 from decube.keyring import row as rows
 from decube.keyring.keys import JOBS, KUBERNETES, Keys, SecretMissing
 from decube.keyring.rotation import Rotation, versions_of
-from decube.keyring.secret_file import CONFIRM_HINT, SecretLines
 from decube.keyring.sources import IDENTITY_FILE, new_secret, write_secrets
 from decube.keyring.unlocking import (
     ErrorHints,
@@ -36,6 +36,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.crypto.encryption import Encryption
 from decube.kit.errors import Invalid, Unavailable, system_reason
 from decube.kit.files import replace_file_durably
+from decube.kit.presence import path_exists
 from decube.store.types import Delete, KeyRange, Put, Txn, has_revision
 
 if TYPE_CHECKING:
@@ -280,7 +281,7 @@ class Keyring:
         return ids is None or set(ids.key_ids) <= set(self.stored.ids())
 
     def _read_preserved_keys(self, supplied: SuppliedSecrets) -> Keys:
-        if not self._kept_file.exists():
+        if not path_exists(self._kept_file):
             return Keys()
         return (
             self.stored or decrypt_keyring(self._kept_file.read_bytes(), supplied, self._hints).keys
@@ -310,7 +311,7 @@ class Keyring:
         Removes the values whose key was declared lost. Returns whether any values remain.
         """
         options = self.options
-        was_used = (self.sources.data_directory / IDENTITY_FILE).with_name("ca.crt").exists()
+        was_used = path_exists((self.sources.data_directory / IDENTITY_FILE).with_name("ca.crt"))
         self._file_keys = keys_from_key_files(supplied, known.ids(), was_used=was_used)
         lacks_identity = options.needs_identity and not known.kubernetes
         if lacks_identity and supplied.identity_error:

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from decube.store.types import Revision
 
     Restore = Callable[[AsyncIterator[DumpPiece]], Awaitable[Revision]]
-    OpenDump = Callable[[], AsyncGenerator[bytes, None]]
+    OpenDump = Callable[[], AsyncGenerator[bytes]]
 
 _ROTATION_WAIT_S_MAX: Final = 5.0
 
@@ -45,6 +45,11 @@ class SnapshotKeys:
     def __init__(self, keyring: Keyring) -> None:
         self._keyring = keyring
         self.add_snapshot_keys = keyring.add_snapshot_keys
+
+    @property
+    def has_keyring(self) -> bool:
+        """Whether the store needs the cluster secret."""
+        return bool(self._keyring.stored)
 
     async def wait_for_rotation(self) -> None:
         """Let the server apply a secret that is new in its file, so that a snapshot needs that one.
@@ -63,6 +68,31 @@ class SnapshotKeys:
         except Compacted:
             return None
         return rows.decode_keyring_ids(row.value if row else None)
+
+    def encrypting_secrets(self, ids: rows.KeyringIds | None) -> tuple[str, ...]:
+        """Return the secrets for a snapshot with a keyring; none on a standby without a secret.
+
+        The first is the cluster secret that opens its keyring. The other is a key of the keyring,
+        with which a running cluster reads its snapshots after the secret has been replaced.
+        """
+        keyring, needed = self._keyring, ids.secret_id if ids else ""
+        candidates = keyring.sources.read().candidates if needed else ()
+        matching = (secret for secret in candidates if rows.secret_id(secret) == needed)
+        secret = next(matching, keyring.cluster_secret)
+        lasting = keyring.versions("secrets" if keyring.keys.kubernetes else "jobs").active
+        return tuple(filter(None, (secret, lasting))) if secret else ()
+
+    def known_secrets(self) -> tuple[str, ...]:
+        """Return everything that may decrypt a snapshot. Raises `Invalid`."""
+        keyring = self._keyring
+        supplied = (keyring.cluster_secret, *keyring.sources.read().candidates)
+        return tuple(filter(None, (*supplied, *keyring.keys.kubernetes, *keyring.keys.jobs)))
+
+    def require_secret(self, name: str, ids: rows.KeyringIds | None, secret_id: str) -> None:
+        """Raise `SecretMissing` if nothing here decrypts a snapshot that a secret has encrypted."""
+        if not (ids and set(ids.key_ids) & set(self._keyring.keys.ids())):
+            hints = self._error_hints(name)._replace(command="")
+            find_secret(secret_id, self._keyring.sources.read(), hints)
 
     async def check(self, name: str, ids: rows.KeyringIds | None, open_dump: OpenDump) -> Keys:
         """Return the keys that a snapshot adds to this server's. Raises `SecretMissing`.

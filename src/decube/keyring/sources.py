@@ -19,13 +19,14 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from decube.config.secret_file import SecretLines, parse_lines
 from decube.keyring.keys import Keys
 from decube.keyring.row import secret_id
-from decube.keyring.secret_file import SecretLines, parse_lines
 from decube.kit.crypto.encryption import SECRET_BYTES_MIN
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.files import PARTIAL, create_file, replace_file, sync_directory
 from decube.kit.ids import RandomIds
+from decube.kit.presence import path_exists
 from decube.kit.text import decode
 
 if TYPE_CHECKING:
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
 
 SECRET_FILE: Final = "cluster-secret.key"  # noqa: S105 - a name
 _ID_FILE: Final = "cluster-secret.id"
+_SAVED_FILE: Final = "cluster-secret.saved"
 IDENTITY_FILE: Final = "kubernetes/secret.key"
 JOBS_FILE: Final = "jobs.key"
 
@@ -134,7 +136,7 @@ class SecretSources:
 
     def create_jobs_file(self) -> None:
         """Create the file that `jobs.secret_key_file` names, if it is missing. Raises `OSError`."""
-        if self._jobs_setting and not _file_exists(self._jobs_setting):
+        if self._jobs_setting and not path_exists(self._jobs_setting):
             with suppress(FileExistsError):  # by another server
                 create_file(self._jobs_setting, f"{new_secret()}\n".encode())
 
@@ -148,7 +150,10 @@ class SecretSources:
 
 
 def find_key_files(data_directory: Path) -> list[Path]:
-    """Return the files with the cluster secret and with keys that a data directory has."""
+    """Return the files with the cluster secret and with keys that a data directory has.
+
+    Raises `Invalid`.
+    """
     identity = data_directory / IDENTITY_FILE
     files = [data_directory / SECRET_FILE, data_directory / JOBS_FILE]
     with suppress(OSError):
@@ -196,6 +201,19 @@ def write_secrets(
     """Replace a file with cluster secrets, durably. Raises `OSError`."""
     replace_file(file, (_HEADER + listed.format()).encode(), mode=mode, owner=owner)
     sync_directory(file.parent)
+
+
+def note_saved_id(data_directory: Path, saved_id: str) -> None:
+    """Tell a server that the secret with an id is saved elsewhere. Raises `OSError`."""
+    replace_file(data_directory / _SAVED_FILE, saved_id.encode(), mode=0o644)
+
+
+def read_saved_id(data_directory: Path) -> str:
+    """Return the id of `note_saved_id`, or ""."""
+    try:
+        return (data_directory / _SAVED_FILE).read_text()
+    except OSError, ValueError:
+        return ""
 
 
 def read_secret_lines(file: Path, *, confirms_only_line: bool = True) -> SecretLines:
@@ -268,7 +286,11 @@ def _optional_path(setting: str) -> Path | None:
 
 
 def _file_exists(file: Path) -> bool:
-    return _file_fingerprint(file) is not None
+    """Raise `Invalid` if that is unknown: a secret that counts as absent would be created anew."""
+    try:
+        return path_exists(file)
+    except OSError as error:
+        raise Invalid(f"cannot read {file}: {system_reason(error)}") from error
 
 
 def _file_fingerprint(file: Path) -> tuple[int, ...] | None:

@@ -28,7 +28,8 @@ class ErrorHints(NamedTuple):
     """The caller-specific phrases of a `SecretMissing` error.
 
     `subject` names the store or snapshot. `supply_secret` and `supply_key` say how to supply what
-    is missing; `command` is the command that takes `--lost-secret`.
+    is missing; `command` is the command that takes `--lost-secret`, or "" if nothing can be read
+    without the secret.
     """
 
     subject: str
@@ -38,6 +39,8 @@ class ErrorHints(NamedTuple):
 
     def format_hint(self, supply: str, needed: str) -> str:
         """Return the hint: supply the secret, or declare it lost."""
+        if not self.command:
+            return f"{supply}. It encrypts the whole snapshot, so --lost-secret does not help"
         return (
             f"{supply}. If it is lost for good, `{self.command} --lost-secret {needed}` deletes "
             "the values that it encrypts, and lists them"

@@ -50,6 +50,13 @@ LOCATIONS: Final = (
     EncryptedFieldLocation(
         b"/decube/kubernetes/core/secrets/", ("encrypted",), KUBERNETES, "Secret", is_essential=True
     ),
+    EncryptedFieldLocation(
+        b"/decube/backup-location/",
+        ("encrypted",),
+        KUBERNETES,
+        "backup location",
+        is_essential=True,
+    ),
     EncryptedFieldLocation(b"/decube/job-secrets/", ("spec", "values"), JOBS, "of job"),
     EncryptedFieldLocation(
         b"/decube/shared-secrets/", ("spec", "value"), JOBS, "shared secret", is_essential=True

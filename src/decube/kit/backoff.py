@@ -6,6 +6,7 @@ n`, capped. So clients that lost the same server do not all retry at once.
 
 from __future__ import annotations
 
+import math
 import random  # noqa: TID251 - the one place that draws it
 from typing import TYPE_CHECKING
 
@@ -37,6 +38,13 @@ class BackoffPolicy(msgspec.Struct, frozen=True, kw_only=True):
         require(self.factor >= 1, "the factor must be at least 1")
         require(0 <= self.jitter <= 1, "jitter must be a share of the delay, 0 to 1")
 
+    def ceiling_s(self, failures: int) -> float:
+        """Return the longest delay after some earlier failures, for a caller that stores them."""
+        try:
+            return min(self.initial_s * math.pow(self.factor, failures), self.max_s)
+        except OverflowError:
+            return self.max_s
+
 
 class Backoff:
     """The retry delays of one operation in one task. `seed` makes them repeatable."""
@@ -53,14 +61,12 @@ class Backoff:
         # A generator takes 2.5 KB, so only repeatable delays have their own.
         source = random if seed is None else random.Random(seed)  # noqa: S311 - guards no secret
         self._draw = source.random
-        self._ceiling_s = self._policy.initial_s
         self.failures = 0
 
     def next_delay_s(self) -> float:
         """Count a failure and return the delay after it."""
-        ceiling_s = self._ceiling_s
+        ceiling_s = self._policy.ceiling_s(self.failures)
         self.failures += 1
-        self._ceiling_s = min(ceiling_s * self._policy.factor, self._policy.max_s)
         return ceiling_s * (1 - self._policy.jitter * self._draw())
 
     async def pause(self) -> None:
@@ -69,5 +75,4 @@ class Backoff:
 
     def reset(self) -> None:
         """Start from the first delay again."""
-        self._ceiling_s = self._policy.initial_s
         self.failures = 0

@@ -36,7 +36,7 @@ def form_cohort(loop: asyncio.AbstractEventLoop) -> None:
 
 
 @types.coroutine
-def next_stage() -> Generator[object, None, None]:
+def next_stage() -> Generator[object]:
     """Let the other tasks of the cohort finish their present stage."""
     cohort = _current.cohort
     # A loop that was stopped can leave its cohort behind.

@@ -15,13 +15,11 @@ import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
 LARGE: Final = 1_000
 """The smallest weight that is offloaded to a thread."""
@@ -41,7 +39,7 @@ def estimate_json_cost(json_text: bytes) -> int:
     return values + len(json_text) // _BYTES_PER_UNIT
 
 
-async def offload(
+async def offload[**P, T](
     weight: int, function: Callable[P, T], /, *arguments: P.args, **keywords: P.kwargs
 ) -> T:
     """Call a function: inline if `weight` is small, otherwise in a worker thread."""
@@ -51,7 +49,7 @@ async def offload(
     return await asyncio.get_running_loop().run_in_executor(thread, _call_in_thread, call)
 
 
-def _call_in_thread(call: Callable[[], T]) -> T:
+def _call_in_thread[T](call: Callable[[], T]) -> T:
     with _quick_switches:
         return call()
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import threading
 from collections import OrderedDict
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
-Pattern: TypeAlias = Any
+type Pattern = Any
 """A compiled pattern. RE2's module has no types."""
 _PATTERNS_MAX: Final = 1024
 _MEMORY_BYTES_MAX: Final = 1024 * 1024

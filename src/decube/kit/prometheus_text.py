@@ -9,14 +9,14 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from itertools import accumulate
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-Labels: TypeAlias = "Mapping[str, str] | str"
+type Labels = Mapping[str, str] | str
 """Label values by name, or what `format_labels` has made of them."""
-Sample: TypeAlias = "tuple[Labels, float]"
+type Sample = tuple[Labels, float]
 MEDIA_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 
 

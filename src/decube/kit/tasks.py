@@ -7,7 +7,7 @@ import contextlib
 import functools
 import threading
 from itertools import chain, islice
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     import socket
@@ -15,11 +15,8 @@ if TYPE_CHECKING:
 
     Outcome = Callable[[], None]
 
-T = TypeVar("T")
-R = TypeVar("R")
 
-
-async def run_in_network_thread(call: Callable[[], T]) -> T:
+async def run_in_network_thread[T](call: Callable[[], T]) -> T:
     """Run a blocking network call in its own daemon thread, which outlives a cancellation.
 
     `asyncio.to_thread` has a small shared pool, and the process waits for it at exit, so one
@@ -51,7 +48,7 @@ def is_being_cancelled() -> bool:
     return task is None or task.cancelling() > 0
 
 
-async def cooperative_batches(items: Iterable[T], size: int) -> AsyncIterator[list[T]]:
+async def cooperative_batches[T](items: Iterable[T], size: int) -> AsyncIterator[list[T]]:
     """Yield a copy of `items` in batches, and let other tasks run between them."""
     snapshot = list(items)
     for start in range(0, len(snapshot), size):
@@ -75,7 +72,7 @@ async def finish_or_cancel(tasks: Collection[asyncio.Future[Any]], timeout_s: fl
         await cancel_and_wait(*tasks)
 
 
-async def delay_cancellation(awaitable: Awaitable[T], delay_s_max: float) -> T:
+async def delay_cancellation[T](awaitable: Awaitable[T], delay_s_max: float) -> T:
     """Await something. If the caller is cancelled, it still gets some time to finish."""
     task = asyncio.ensure_future(awaitable)
     try:
@@ -102,7 +99,7 @@ async def wait_for_any(*awaitables: Awaitable[object]) -> None:
             task.cancel()
 
 
-async def run_all(*awaitables: Awaitable[T]) -> list[T]:
+async def run_all[T](*awaitables: Awaitable[T]) -> list[T]:
     """Run awaitables concurrently. The first error cancels the others, and is raised unwrapped."""
     tasks = [asyncio.ensure_future(awaitable) for awaitable in awaitables]
     try:
@@ -112,7 +109,7 @@ async def run_all(*awaitables: Awaitable[T]) -> list[T]:
         raise
 
 
-async def for_each_concurrently(
+async def for_each_concurrently[T](
     items: Iterable[T], function: Callable[[T], Awaitable[object]], *, at_once: int = 32
 ) -> None:
     """Await `function` for each item, like `run_all` with a limit. The calls start in order.
@@ -130,7 +127,7 @@ async def for_each_concurrently(
     await run_all(*(work() for _ in first))
 
 
-async def map_in_batches(
+async def map_in_batches[T, R](
     items: Iterable[T], function: Callable[[T], Awaitable[R]], *, at_once: int = 16
 ) -> AsyncIterator[tuple[T, asyncio.Future[R]]]:
     """Yield each item in order with its finished call, whose `result()` returns or raises.

@@ -20,8 +20,11 @@ TRUE_SPELLINGS: Final = ("true", "1", "yes", "on", "y", "t")
 FALSE_SPELLINGS: Final = ("false", "0", "no", "off", "n", "f")
 GO_TRUE_SPELLINGS: Final = ("1", "t", "T", "true", "True", "TRUE")
 """The strings that Go's `strconv.ParseBool` reads as true."""
+BYTE_ORDER_MARK: Final = "\ufeff"
+"""For text that did not come from `decode`, such as a stored secret or a variable."""
 _NAME: Final = "decube-output"
 _ESCAPE: Final = re.compile(rb"\\(?:x(?P<byte>[0-9a-fA-F]{2}))?")
+_KIB = 1024
 
 
 def expand_home(path: Path) -> Path:
@@ -34,15 +37,26 @@ def read_text(path: Path) -> str:
     return decode(path.read_bytes())
 
 
-def decode(data: bytes) -> str:
-    """Decode a text file's bytes. Raises `ValueError` with the number of the invalid line."""
-    # The zero bytes of the first characters show the encoding, as in JSON.
-    encoding = json.detect_encoding(data)
+def decode(data: bytes, *, charset: str = "utf-8", errors: str = "strict") -> str:
+    """Return the text of a file or body, without its byte order mark.
+
+    `charset` and `errors` are names of Python's codecs. Raises `ValueError` with the number of the
+    invalid line.
+    """
+    encoding = encoding_of(data, charset)
     try:
-        return data.decode(encoding).removeprefix("\ufeff")
+        # The codec removes one mark. A file that was converted twice can have another.
+        return data.decode(encoding, errors).removeprefix(BYTE_ORDER_MARK)
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, error.start) + 1
-        raise ValueError(f"line {line} is not valid UTF-8: save the file as UTF-8") from error
+        name = encoding.upper().removesuffix("-SIG")
+        raise ValueError(f"line {line} is not valid {name}: save the file as UTF-8") from error
+
+
+def encoding_of(data: bytes, charset: str = "utf-8") -> str:
+    """Return the codec that `decode` uses: `charset`, unless the first bytes show another."""
+    encoding = json.detect_encoding(data)
+    return charset if encoding == "utf-8" else encoding
 
 
 def closest_match(word: str, candidates: Iterable[str], similarity_min: float = 0.6) -> str:
@@ -107,3 +121,13 @@ def join_abbreviated(names: Sequence[str], count_max: int, separator: str = ", "
     """Join the first names, and count the others: `a, b and 3 more`."""
     more = len(names) - count_max
     return separator.join(names[:count_max]) + (f" and {more} more" if more > 0 else "")
+
+
+def format_size(size_bytes: int) -> str:
+    """Format a size with a binary unit: `1.5 MiB`."""
+    size, unit = float(size_bytes), "B"
+    for larger in ("KiB", "MiB", "GiB", "TiB"):
+        if size < _KIB:
+            break
+        size, unit = size / _KIB, larger
+    return f"{size:.0f} B" if unit == "B" else f"{size:.1f} {unit}"

@@ -2,22 +2,20 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from decube.kit.clock import SystemClock
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
 
-K = TypeVar("K")
-V = TypeVar("V")
 GENERATION_S: Final = 30.0
 GENERATION_ENTRIES_MAX: Final = 20_000
 """More than a listener's streams, whose credentials are all checked twice a second."""
 _SYSTEM_CLOCK: Final = SystemClock()
 
 
-class WorkingSetCache(Generic[K, V]):
+class WorkingSetCache[K, V]:
     """Keeps the entries that were used in the current or the previous generation.
 
     An LRU cache never hits if more keys than its size are read in a cycle, and a large one fills

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 if TYPE_CHECKING:
     from decube.kube.api import Pod, PodCondition
 
-ConditionT = TypeVar("ConditionT", bound=Mapping[str, Any])
 _COMPARED_FIELDS: Final = ("status", "reason", "message", "observedGeneration")
 
 
-def find_condition(conditions: Iterable[ConditionT] | None, condition_type: str) -> ConditionT:
+def find_condition[ConditionT: Mapping[str, Any]](
+    conditions: Iterable[ConditionT] | None, condition_type: str
+) -> ConditionT:
     """Return the condition of a type, or {}. Like `meta.FindStatusCondition`."""
     for condition in conditions or ():
         if condition.get("type") == condition_type:
@@ -25,12 +26,16 @@ def is_condition_true(conditions: Iterable[Mapping[str, Any]] | None, condition_
     return find_condition(conditions, condition_type).get("status") == "True"
 
 
-def without_condition(conditions: Iterable[ConditionT], condition_type: str) -> list[ConditionT]:
+def without_condition[ConditionT: Mapping[str, Any]](
+    conditions: Iterable[ConditionT], condition_type: str
+) -> list[ConditionT]:
     """Return a list of conditions without the given type, like `meta.RemoveStatusCondition`."""
     return [condition for condition in conditions if condition["type"] != condition_type]
 
 
-def with_condition(conditions: list[ConditionT] | None, new: ConditionT) -> list[ConditionT]:
+def with_condition[ConditionT: Mapping[str, Any]](
+    conditions: list[ConditionT] | None, new: ConditionT
+) -> list[ConditionT]:
     """Return a list of conditions with `new` added or updated, like `meta.SetStatusCondition`.
 
     Keeps `lastTransitionTime` unless the condition's status changes. Returns the same list if the

@@ -7,9 +7,8 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
-from typing_extensions import TypeVar
 
-from decube.client.kubernetes.resource import ObjectT_co, TypedResource
+from decube.client.kubernetes.resource import TypedResource
 from decube.kube import schema
 
 if TYPE_CHECKING:
@@ -19,8 +18,6 @@ if TYPE_CHECKING:
     from decube.kube.custom_types import CustomResourceVersion
     from decube.kube.metadata import ObjectKey
 
-ObjectT = TypeVar("ObjectT", default=Any)
-"""The type of the objects of a `ResourceKind`, for functions that take the kind."""
 _KEY_PREFIX: Final = "/decube/kubernetes/"
 # Pods share their keys with the flat API, and `events.k8s.io` shares those of the core group.
 _SHARED_KEY_PREFIXES: Final = {
@@ -40,7 +37,7 @@ class Subresource:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class ResourceKind(TypedResource[ObjectT_co]):
+class ResourceKind[ObjectT_co = Any](TypedResource[ObjectT_co]):
     """A kind in one API version, like an `APIResource` with its `GroupVersionKind`.
 
     `resource` is the plural name in URLs, and `custom` the CRD version of a custom resource. The

@@ -2,7 +2,7 @@
 
 An agent deletes a directory only if its PersistentVolume requests that, never because the object is
 absent. It reports the directory's state in the annotation `STATE`, and a finalizer keeps the object
-until the files are gone:
+until the files are gone, or in the node's trash (`deleted_volumes/`):
 
     Pending -> Present <-> Missing        on request: Deleted, or Kept
 
@@ -13,13 +13,16 @@ if the request has a lower generation, and creates no directory for a `Pending` 
 
 from __future__ import annotations
 
+from datetime import datetime
 from enum import StrEnum
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.kube.deleted_volumes.deletions import ClaimDeletion, claim_deletion_of
 from decube.kube.metadata import annotations_of, is_terminating
 from decube.kube.nodes import LABEL_HOSTNAME
+from decube.kube.volume_kinds import KIND, VolumeKind, kind_of, kind_on_node
 from decube.kube.volumes import LOCAL_PROVISIONER, PROVISIONED_BY
 
 if TYPE_CHECKING:
@@ -36,16 +39,24 @@ NODE_LABEL: Final = "volumes.decube.io/node"
 STATE: Final = "volumes.decube.io/state"
 GENERATION: Final = "volumes.decube.io/generation"
 DELETED_CLAIM: Final = "volumes.decube.io/deleted-claim"
-"""The annotation that holds the uid of a volume's claim once a user has deleted the claim."""
+"""The annotation that holds the uid of a volume's claim once a user has deleted the claim.
+
+Agents of all releases obey it, so it is only set on a volume that need not be kept.
+"""
 FINALIZER: Final = "volumes.decube.io/files"
 MOVING: Final = "volumes.decube.io/moving"
 """The move that keeps pods away from a claim, or that has created a volume and not yet ended."""
 MOVER: Final = "system:decube:volume-mover"
-"""The only user who may change the `volumeName` of a claim, and only of one that is `MOVING`."""
+"""The user who may change the `volumeName` of a claim that is `MOVING`."""
+FILLS_DISK: Final = "fills the disk"
+FILLS_DISK_REASON: Final = "VolumeFillsDisk"
+"""Of the condition `VolumesDegraded`. Its message and that of a waiting pod have `FILLS_DISK`."""
 SIZES_PATH: Final = "/stats/local-volumes"
 """The route of the kubelet API with the used bytes of each directory, by name."""
 ORPHANS: Final = "volumes.decube.io/orphans"
 """A Node annotation: a `OnDiskVolumeRecord` by name for each directory without a volume."""
+_UNKNOWN_SIZE: Final = "1Gi"
+"""Without a record, a volume gets no limit, so the size only informs."""
 
 
 class VolumeDirectoryState(StrEnum):
@@ -56,8 +67,13 @@ class VolumeDirectoryState(StrEnum):
     PRESENT = "Present"
     MISSING = "Missing"
     DELETED = "Deleted"
+    UNDELETING = "Undeleting"
+    """Set by the server until the agent has looked for the directory in its trash."""
     KEPT = "Kept"
     """The deletion request is outdated, so the directory becomes an orphan."""
+
+
+WITHOUT_DIRECTORY: Final = (VolumeDirectoryState.PENDING, VolumeDirectoryState.MISSING)
 
 
 class OnDiskVolumeRecord(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
@@ -74,6 +90,34 @@ class OnDiskVolumeRecord(msgspec.Struct, frozen=True, rename="camel", omit_defau
     capacity: str = ""
     storage_class: str = ""
     access_modes: tuple[str, ...] = ()
+    kind: VolumeKind = VolumeKind.DIRECTORY
+
+
+class TrashEntry(msgspec.Struct, frozen=True, rename="camel"):
+    """What a node stores about a deleted volume.
+
+    `deleted_at` only informs. The other times are on the trash's own clock of running time.
+    """
+
+    name: str
+    deleted_at: datetime
+    added_s: float
+    expires_s: float
+    record: OnDiskVolumeRecord = OnDiskVolumeRecord()
+    deletion: ClaimDeletion = ClaimDeletion()
+    size_bytes: int | None = None
+
+    @property
+    def namespace(self) -> str:
+        """The namespace of its claim, "" if it had none."""
+        return self.record.claim.rpartition("/")[0]
+
+
+class TrashListing(msgspec.Struct, frozen=True, rename="camel"):
+    """An agent's deleted volumes, and the time on its trash's clock."""
+
+    entries: list[TrashEntry]
+    now_s: float
 
 
 def is_local_path_volume(volume: PersistentVolume) -> bool:
@@ -122,6 +166,7 @@ def to_on_disk_volume_record(volume: PersistentVolume) -> OnDiskVolumeRecord:
         capacity=str(spec["capacity"]["storage"]),
         storage_class=spec.get("storageClassName", ""),
         access_modes=tuple(spec["accessModes"]),
+        kind=kind_of(volume),
     )
 
 
@@ -137,8 +182,9 @@ def is_local_pv_data_deletion_requested(volume: PersistentVolume) -> bool:
     claim_uid = (spec.get("claimRef") or {}).get("uid")
     if claim_uid and phase != "Released":
         return False  # It is about to be bound.
-    deleted_claim = annotations_of(volume).get(DELETED_CLAIM)
-    return is_terminating(volume) or bool(claim_uid and deleted_claim == claim_uid)
+    if is_terminating(volume) or claim_deletion_of(volume) is not None:
+        return True
+    return bool(claim_uid and annotations_of(volume).get(DELETED_CLAIM) == claim_uid)
 
 
 def local_volume_path_and_affinity(node: str, name: str) -> PersistentVolumeSpec:
@@ -153,7 +199,11 @@ def local_volume_path_and_affinity(node: str, name: str) -> PersistentVolumeSpec
 
 
 def new_local_volume_metadata(
-    node: str, name: str, state: VolumeDirectoryState, generation: int = 0
+    node: str,
+    name: str,
+    state: VolumeDirectoryState,
+    generation: int = 0,
+    kind: VolumeKind = VolumeKind.DIRECTORY,
 ) -> ObjectMeta:
     """Return the `ObjectMeta` of a new local PersistentVolume."""
     return {
@@ -163,8 +213,25 @@ def new_local_volume_metadata(
             PROVISIONED_BY: LOCAL_PROVISIONER,
             STATE: str(state),
             GENERATION: str(generation),
+            **({} if kind == VolumeKind.DIRECTORY else {KIND: str(kind)}),
         },
         "finalizers": [FINALIZER],
+    }
+
+
+def to_persistent_volume(
+    name: str, node: str, record: OnDiskVolumeRecord, policy: str, state: VolumeDirectoryState
+) -> PersistentVolume:
+    """Build a PersistentVolume for a directory that has none."""
+    return {
+        "metadata": new_local_volume_metadata(node, name, state, record.generation, record.kind),
+        "spec": {
+            "capacity": {"storage": record.capacity or _UNKNOWN_SIZE},
+            "accessModes": list(record.access_modes) or ["ReadWriteOnce"],
+            "storageClassName": record.storage_class or "local",
+            "persistentVolumeReclaimPolicy": policy,
+            **local_volume_path_and_affinity(node, name),
+        },
     }
 
 
@@ -176,3 +243,12 @@ def orphaned_volume_directories(node: Node) -> dict[str, OnDiskVolumeRecord]:
         )
     except msgspec.DecodeError:
         return {}
+
+
+def kind_of_successor(volume: PersistentVolume) -> VolumeKind:
+    """Return the kind of a new volume for the files of this one.
+
+    A volume that its node could only make a directory may have outgrown its limit.
+    """
+    is_unused = volume_directory_state(volume) == VolumeDirectoryState.PENDING
+    return kind_of(volume) if is_unused else kind_on_node(volume)

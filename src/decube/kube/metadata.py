@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar, cast
-
-from typing_extensions import ReadOnly, TypedDict
+from typing import TYPE_CHECKING, Any, Final, ReadOnly, TypedDict, cast
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -15,7 +13,7 @@ LAST_APPLIED_ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configurati
 
 Object = dict[str, Any]
 """An object without a static type, like `Unstructured`: for storage, patches, custom resources."""
-JsonValue: TypeAlias = Any
+type JsonValue = Any
 """Any decoded JSON value, for code that walks objects without knowing their types."""
 CONTROLLER_FIELD_MANAGER: Final = "kube-controller-manager"
 
@@ -28,10 +26,9 @@ class KubernetesObject(TypedDict, total=False):
     metadata: ReadOnly[ObjectMeta]
 
 
-AnyObject: TypeAlias = KubernetesObject | Object
-ObjectKey: TypeAlias = tuple[str, str]
+type AnyObject = KubernetesObject | Object
+type ObjectKey = tuple[str, str]
 """The namespace and name of an object. The namespace is "" for a cluster-scoped kind."""
-AnyObjectT = TypeVar("AnyObjectT", bound=AnyObject)
 
 
 def metadata_of(item: AnyObject) -> ObjectMeta:
@@ -71,8 +68,8 @@ def labels_of(item: AnyObject) -> dict[str, str]:
 
 
 def annotations_of(item: AnyObject) -> dict[str, str]:
-    """Return the annotations of an object."""
-    return item["metadata"].get("annotations") or {}
+    """Return the annotations of an object or a template."""
+    return item.get("metadata", {}).get("annotations") or {}
 
 
 def is_terminating(item: AnyObject) -> bool:
@@ -109,24 +106,26 @@ def has_finalizer(obj: AnyObject, finalizer: str) -> bool:
     return finalizer in (metadata_of(obj).get("finalizers") or ())
 
 
-def with_metadata(obj: AnyObjectT, fields: ObjectMeta) -> AnyObjectT:
+def with_metadata[AnyObjectT: AnyObject](obj: AnyObjectT, fields: ObjectMeta) -> AnyObjectT:
     """Return a shallow copy of an object with the given fields of `metadata` replaced."""
-    return cast(AnyObjectT, {**obj, "metadata": {**metadata_of(obj), **fields}})
+    return cast("AnyObjectT", {**obj, "metadata": {**metadata_of(obj), **fields}})
 
 
-def with_annotations(obj: AnyObjectT, annotations: Mapping[str, str]) -> AnyObjectT:
+def with_annotations[AnyObjectT: AnyObject](
+    obj: AnyObjectT, annotations: Mapping[str, str]
+) -> AnyObjectT:
     """Return a shallow copy of an object with the given annotations added."""
     return with_metadata(obj, {"annotations": {**annotations_of(obj), **annotations}})
 
 
-def with_finalizer(obj: AnyObjectT, finalizer: str) -> AnyObjectT:
+def with_finalizer[AnyObjectT: AnyObject](obj: AnyObjectT, finalizer: str) -> AnyObjectT:
     """Return an object with a finalizer added, like `controllerutil.AddFinalizer`."""
     if has_finalizer(obj, finalizer):
         return obj
     return with_metadata(obj, {"finalizers": [*metadata_of(obj).get("finalizers", ()), finalizer]})
 
 
-def without_finalizer(obj: AnyObjectT, finalizer: str) -> AnyObjectT:
+def without_finalizer[AnyObjectT: AnyObject](obj: AnyObjectT, finalizer: str) -> AnyObjectT:
     """Return an object with a finalizer removed, like `controllerutil.RemoveFinalizer`."""
     if not has_finalizer(obj, finalizer):
         return obj
@@ -134,7 +133,9 @@ def without_finalizer(obj: AnyObjectT, finalizer: str) -> AnyObjectT:
     return with_metadata(obj, {"finalizers": finalizers})
 
 
-def without_owner_references_to(obj: AnyObjectT, uids: Collection[str]) -> AnyObjectT:
+def without_owner_references_to[AnyObjectT: AnyObject](
+    obj: AnyObjectT, uids: Collection[str]
+) -> AnyObjectT:
     """Return a shallow copy of an object without its owner references to the given uids."""
     owners = metadata_of(obj).get("ownerReferences", ())
     kept = [owner for owner in owners if owner["uid"] not in uids]

@@ -24,6 +24,10 @@ if TYPE_CHECKING:
     from decube.kube.api import Service, ServiceSpec
     from decube.model.cluster_networks import ClusterNetworks
 
+ISOLATED_LABEL: Final = "decube.io/isolated"
+"""A pod with this label reaches only DNS on its node, and what its NetworkPolicies allow."""
+ISOLATES_PODS: Final = "agent.decube.io/isolates-pods"
+"""The annotation of a Node: "true" if its agent enforces `ISOLATED_LABEL`."""
 _WILDCARD_HOST_IPS: Final = ("", "0.0.0.0")  # noqa: S104 - compared, not listened on
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from typing import TYPE_CHECKING, Final, Protocol
 
 if TYPE_CHECKING:
@@ -23,6 +24,11 @@ class UserInfo(Protocol):
     def groups(self) -> Collection[str]:
         """The names of the user's groups."""
         ...
+
+
+def default_node_name() -> str:
+    """Return the hostname as a valid node name."""
+    return socket.gethostname().lower().replace("_", "-")
 
 
 def node_name_of_user(user: UserInfo) -> str:

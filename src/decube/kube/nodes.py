@@ -14,6 +14,8 @@ if TYPE_CHECKING:
     from decube.kube.api import Node, NodeCondition, OwnerReference
 
 KUBELET_PORT: Final = 10250
+SHUTTING_DOWN: Final = "node is shutting down"
+"""In the message of the condition `Ready`, as with the kubelet."""
 PROXY_HEALTH_PORT: Final = 10256
 RESERVED_PORTS_ANNOTATION: Final = "decube.io/reserved-ports"
 """The ports of a Node's SSH server, etcd and DeCube, such as `2222/TCP,7980`."""
@@ -34,6 +36,8 @@ BETA_NODE_LABELS: Final = {
 SIMULATED_PROVIDER: Final = "simulated://"
 """The prefix of `spec.providerID` on simulated nodes."""
 MEMORY_PRESSURE, DISK_PRESSURE, PID_PRESSURE = "MemoryPressure", "DiskPressure", "PIDPressure"
+LISTENERS_PATH: Final = "/stats/listeners"
+"""The route of the kubelet API with the address, port and protocol of each listener."""
 _IP_ADDRESS_TYPES: Final = ("InternalIP", "ExternalIP")
 _PRESSURE_REASONS: Final = {
     MEMORY_PRESSURE: ("memory", "KubeletHasSufficientMemory", "KubeletHasInsufficientMemory"),
@@ -105,3 +109,9 @@ def kubelet_port_of(node: Node) -> int:
     """Return the kubelet port in a node's `status.daemonEndpoints`, or 0 if it reports none."""
     endpoints = node.get("status", {}).get("daemonEndpoints", {})
     return endpoints.get("kubeletEndpoint", {}).get("Port", 0)
+
+
+def is_shutting_down(node: Node) -> bool:
+    """Return whether a node's agent has reported that its machine is about to stop."""
+    ready = find_condition(node.get("status", {}).get("conditions"), "Ready")
+    return ready.get("status") == "False" and SHUTTING_DOWN in ready.get("message", "")

@@ -5,11 +5,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.kube.conditions import find_condition, is_condition_true
-from decube.kube.metadata import annotations_of, is_terminating, namespace_of
+from decube.kube.metadata import (
+    annotations_of,
+    controller_of,
+    is_terminating,
+    name_of,
+    namespace_of,
+)
 from decube.kube.volumes import ephemeral_claim_name
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
     from decube.kube.api import (
         Container,
@@ -37,6 +43,10 @@ SIDECAR_RESTART_POLICY: Final = "Always"
 PREEMPTION_POLICIES: Final = ("PreemptLowerPriority", "Never")
 SYSTEM_CRITICAL_PRIORITY: Final = 2_000_000_000
 """The lowest priority of critical pods, which a kubelet neither rejects nor evicts."""
+REJECTION_PREFIX: Final = "Pod was rejected: "
+"""The beginning of a rejected pod's `status.message`, as with the kubelet."""
+LOOPBACK_REASON: Final = "ListensOnLoopback"
+"""Of the Event with which an agent reports a port that only the pod itself can reach."""
 DEVICES_UNAVAILABLE: Final = "cannot get its devices"
 """The start of the message of a container that waits for a device plugin or a DRA driver."""
 
@@ -49,6 +59,12 @@ def is_team_pod(pod: Pod) -> bool:
 def phase_of(pod: Pod) -> str:
     """Return the phase of a pod, "Pending" if it has none yet."""
     return pod.get("status", {}).get("phase", "Pending")
+
+
+def is_rejected(pod: Pod) -> bool:
+    """Return whether a pod has failed because its node did not admit it."""
+    message = pod.get("status", {}).get("message")
+    return phase_of(pod) == "Failed" and str(message).startswith(REJECTION_PREFIX)
 
 
 def is_terminal(pod: Pod) -> bool:
@@ -133,6 +149,11 @@ def find_named_port(pod: Pod, name: str, protocol: str) -> int | None:
     return None
 
 
+def describe_loopback_port(number: int, protocol: str) -> str:
+    """Return the message of an Event with the reason `LOOPBACK_REASON`."""
+    return f"listens on the port {number}/{protocol} only at its loopback address (127.0.0.1)"
+
+
 def host_ports_of(spec: PodSpec) -> list[ContainerPort]:
     """Return the ports with a `hostPort`, of a pod's sidecars and regular containers."""
     containers = (*filter(is_sidecar, spec.get("initContainers", ())), *spec["containers"])
@@ -157,6 +178,24 @@ def pvc_name_of_pod_volume(pod: Pod, volume: Volume) -> str | None:
         # Mutating admission sees a pod before its name is generated.
         return ephemeral_claim_name(pod["metadata"].get("name", ""), volume["name"])
     return None
+
+
+def pods_using_claim(pods: Iterable[Pod], claim: str) -> Iterator[Pod]:
+    """Yield those unfinished pods of a namespace that use a claim."""
+    for pod in pods:
+        claims = (pvc_name_of_pod_volume(pod, used) for used in pod["spec"].get("volumes", ()))
+        if claim in claims and not is_terminal(pod):
+            yield pod
+
+
+def workload_of(pod: Pod) -> str:
+    """Return what keeps a pod running, as `deployment/web`, or else the pod itself."""
+    if (owner := controller_of(pod)) is None:
+        return f"pod/{name_of(pod)}"
+    suffix = "-" + pod["metadata"].get("labels", {}).get("pod-template-hash", "")
+    if owner["kind"] == "ReplicaSet" and owner["name"].endswith(suffix):
+        return f"deployment/{owner['name'].removesuffix(suffix)}"
+    return f"{owner['kind'].lower()}/{owner['name']}"
 
 
 def objects_referenced_by_pod(pod: Pod) -> set[tuple[str, str, str]]:

@@ -11,6 +11,8 @@ if TYPE_CHECKING:
 
 TRACKING_FINALIZER: Final = "batch.kubernetes.io/job-tracking"
 """Keeps a Job's pod until the Job controller has counted it."""
+HELD: Final = "migrate.decube.io/held"
+"""The label of a workload that waits to be started, with the argument of `migrate start`."""
 DAEMON_SET_GENERATION: Final = "deprecated.daemonset.template.generation"
 """The annotation that counts the changes of a DaemonSet's pod template."""
 REVISION_ANNOTATION: Final = "deployment.kubernetes.io/revision"

@@ -19,7 +19,16 @@ if TYPE_CHECKING:
 
 PACKAGED: Final = Path(__file__).resolve().parent / "markdown"
 INDEX: Final = "index"
-PARTS: Final = ("start", "operate", "migrate", "reference", "project", "internals", "design")
+PARTS: Final = (
+    "start",
+    "guides",
+    "operate",
+    "migrate",
+    "reference",
+    "project",
+    "internals",
+    "design",
+)
 """The parts of the manual. Searches prefer the earlier ones."""
 LINK: Final = re.compile(r"(?P<image>!?)\[(?P<text>(?:[^\[\]]|\[[^\]]*\])*)\]\((?P<to>[^)\s]+)\)")
 REFERENCE: Final = re.compile(r"`decube manual ([a-z0-9-]+)(?:#([\w-]+))?`")

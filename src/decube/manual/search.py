@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 WEIGHTS: Final = {"heading": 6, "page": 2, "prefix": 0.3, "saturation": 2, "usual_words": 150}
 """A word of a heading or of its page's title counts several times, the start of a word less."""
-_PART_WEIGHTS: Final = {"start": 1, "operate": 1, "migrate": 0.85, "reference": 0.75}
+_PART_WEIGHTS: Final = {"start": 1, "guides": 1, "operate": 1, "migrate": 0.85, "reference": 0.75}
 _TASKS: Final = "how-do-i"
 
 

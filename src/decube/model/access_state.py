@@ -29,5 +29,5 @@ def decode_state(value: bytes | None) -> AccessState:
     """Decode whether access control is on. A missing key means off, and a corrupt value on."""
     try:
         return AccessState() if value is None else msgspec.json.decode(value, type=AccessState)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return DAMAGED

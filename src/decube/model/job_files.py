@@ -1,13 +1,15 @@
 """Parses job files, for commands and for servers: Octavius' `metadata.json`, or YAML."""
 
 import math
-from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.kit.errors import AlreadyExists, Conflict, Invalid, NotFound
 from decube.model.names import quoted
 from decube.model.qualified_names import namespace_of, qualify, short_name
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Sequence
 
 _EMPTY_FIELD_HINTS: Final = {
     "fan_out": "write `fan_out: {}` to run on all matching machines, or remove it to run on one",
@@ -38,7 +40,7 @@ class JobFromFile(NamedTuple):
         is_relative = any(account and "/" not in str(account) for account in accounts)
         return is_relative and not namespace_of(self.name)
 
-    def in_namespace(self, namespace: str) -> "JobFromFile":
+    def in_namespace(self, namespace: str) -> JobFromFile:
         """Return the job in `--namespace`, unless the file contradicts. Raises `Invalid`."""
         with self.prefix_errors_with_source():
             if namespace and (own := namespace_of(self.name)) not in ("", namespace):

@@ -4,8 +4,8 @@ Import this module only to read a file: it imports the YAML library.
 """
 
 import re
-from collections.abc import Callable
 from typing import Any, Final
+lazy from collections.abc import Callable
 
 from decube.kit.documents.yaml_reader import Scalar
 

@@ -85,16 +85,29 @@ class JoinResponse(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     waits_for: str = ""
     """For a server: why it will not serve yet."""
     replaced: str = ""
-    """The request's `replaces`. Servers of earlier releases ignore that."""
+    """The request's `replaces`."""
+    lost: tuple[str, ...] = ()
+    """The backups and images of which the replaced machine has the only copy."""
 
     def __repr__(self) -> str:
         return f"JoinResponse({', '.join(self.kubernetes_addresses)})"
 
 
 class RetirementRequest(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
-    """`allows_unknown` also accepts a name that the cluster has no trace of."""
+    """`allows_unknown` also accepts a name that the cluster has no trace of.
+
+    `allows_loss` copies nothing, and accepts that backups and images leave with the machine.
+    """
 
     allows_unknown: bool = False
+    allows_loss: bool = False
+
+
+class OnlyCopies(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """The backups and images that no other machine has, and whether they can still be read."""
+
+    names: tuple[str, ...] = ()
+    is_reachable: bool = False
 
 
 class Retirement(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -116,8 +129,7 @@ class Retirement(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The ids of the bearer tokens of its users."""
     join_tokens: tuple[str, ...] = ()
     """The ids of the join tokens that admit its name."""
-    old_servers: tuple[str, ...] = ()
-    """The other running servers whose release still accepts its certificates."""
+    only_copies: OnlyCopies = OnlyCopies()
 
     @property
     def is_known(self) -> bool:

@@ -18,6 +18,9 @@ from decube.model.names import SUBDOMAIN_LENGTH_MAX, SUBDOMAIN_PATTERN, SUBDOMAI
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+LOG_SECRET_LABEL = "decube.io/log-secret"  # noqa: S105 - a name
+"""Names a Secret whose values a pod's log can contain. Only its readers get that log."""
+
 NAME_LENGTH_MAX = 63
 ANNOTATIONS_BYTES_MAX = 256 * 1024
 

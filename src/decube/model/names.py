@@ -16,6 +16,8 @@ Namespace = NewType("Namespace", str)
 NAMESPACE_DEFAULT = Namespace("default")
 ALL_NAMESPACES = "*"
 """The namespace that requests use to mean all namespaces."""
+TEAM_LABEL = "decube.io/team"
+"""The label of a team's Namespace."""
 
 LABEL_LENGTH_MAX = 63
 SUBDOMAIN_LENGTH_MAX = 253

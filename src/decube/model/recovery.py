@@ -8,15 +8,17 @@ report the same. `daemon/recovery` reads the rows and applies the plans.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 import msgspec
+
+from decube.kit.errors import Corrupt
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from datetime import datetime
 
-Rows: TypeAlias = dict[bytes, bytes]
+type Rows = dict[bytes, bytes]
 Outcome = Literal["finished", "continues", "in_doubt", "skipped", "removed", "revoked", "valid"]
 
 TIMELINE_KEY: Final = b"/decube/timeline"
@@ -45,11 +47,11 @@ class Timeline(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def read_timeline(value: bytes) -> Timeline:
-    """Decode the record of the store's last rollback. A corrupt one counts as absent."""
+    """Decode the record of the store's last rollback. Raises `Corrupt`."""
     try:
         return msgspec.json.decode(value, type=Timeline)
-    except msgspec.DecodeError:
-        return Timeline()
+    except ValueError as error:
+        raise Corrupt(f"{TIMELINE_KEY.decode()} is damaged") from error
 
 
 class Consequence(msgspec.Struct, frozen=True):
@@ -106,5 +108,5 @@ def decode_object(value: bytes) -> dict[str, Any]:
     """Decode a stored value as a JSON object; return an empty one if it is corrupt."""
     try:
         return msgspec.json.decode(value, type=dict[str, Any])
-    except msgspec.DecodeError:
+    except ValueError:
         return {}

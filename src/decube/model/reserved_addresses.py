@@ -14,8 +14,9 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
+from contextlib import suppress
 from functools import cached_property
-from ipaddress import ip_address, ip_network
+from ipaddress import ip_address, ip_interface, ip_network
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -173,7 +174,7 @@ def parse_reserved_address(text: str, purpose: str) -> ReservedAddress:
             purpose=purpose,
         )
     except ValueError as error:
-        reason = f": {error}" if match or "host bits" in str(error) else ""
+        reason = f": {error}" if match or _is_interface(text) else ""
         raise ValueError(
             f'"{text}" is not like 5432, 8000-8100/udp, 10.0.0.5:443, 10.0.0.5 or 10.0.0.0/24'
             + reason
@@ -203,3 +204,10 @@ def canonical_ip_or_empty(host: str) -> str:
 
 def _purpose_of_port(entries: Iterable[ReservedAddress], protocol: str, port: int) -> str:
     return next((entry.purpose for entry in entries if entry.has_port(protocol, port)), "")
+
+
+def _is_interface(text: str) -> bool:
+    """Return whether a text would be a CIDR without its host bits."""
+    with suppress(ValueError):
+        return bool(ip_interface(text))
+    return False

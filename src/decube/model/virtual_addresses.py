@@ -11,6 +11,8 @@ import msgspec
 if TYPE_CHECKING:
     from ipaddress import IPv4Address, IPv6Address
 
+LEASE_S: Final = 6.5
+"""How long a claim lasts: its holder's 5 s, and over a second that the kernel can be late."""
 POOL_SIZE_MAX: Final = 1024
 POOL_CONDITION: Final = "decube.io/PoolAddress"
 """The condition of a Service that has an address of the pool, or waits for one."""

@@ -7,9 +7,11 @@ the target of a link.
 from __future__ import annotations
 
 import re
+from bisect import bisect_right
 from email.message import EmailMessage
 from email.policy import default
 from email.utils import format_datetime, parseaddr
+from itertools import accumulate
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
@@ -26,6 +28,10 @@ _SLACK_ESCAPES: Final = str.maketrans(
 )
 _MARKDOWN_LINK: Final = re.compile(r"\](?=[(:])")
 """Mattermost renders Markdown in spite of `mrkdwn`."""
+CHAT_LENGTH_MAX: Final = 2000
+"""Discord's limit, the lowest of the services that take Slack's format."""
+CARD_LENGTH_MAX: Final = 4000
+"""Microsoft Teams takes 28 kB, and a character has up to four bytes."""
 
 
 class Text(NamedTuple):
@@ -38,7 +44,28 @@ class Text(NamedTuple):
 def chat_body(text: Text) -> bytes:
     """Return the JSON body for an incoming webhook of Slack, Mattermost and compatibles."""
     escaped = _MARKDOWN_LINK.sub("]\N{ZERO WIDTH SPACE}", "\n".join(text).translate(_SLACK_ESCAPES))
-    return msgspec.json.encode({"text": escaped, "mrkdwn": False})
+    return msgspec.json.encode({"text": shorten(escaped, CHAT_LENGTH_MAX), "mrkdwn": False})
+
+
+def card_body(text: Text) -> bytes:
+    """Return an Adaptive Card for a workflow of Microsoft Teams. A `TextRun` has no Markdown."""
+    lines = shorten(text.body, CARD_LENGTH_MAX).splitlines()
+    runs = [{"text": text.title, "weight": "Bolder"}, *({"text": line or " "} for line in lines)]
+    blocks = [
+        {"type": "RichTextBlock", "spacing": "None", "inlines": [{"type": "TextRun", **run}]}
+        for run in runs
+    ]
+    card = {"type": "AdaptiveCard", "version": "1.2", "body": blocks}
+    attachment = {"contentType": "application/vnd.microsoft.card.adaptive", "content": card}
+    return msgspec.json.encode({"type": "message", "attachments": [attachment]})
+
+
+def shorten(text: str, length_max: int) -> str:
+    """Cut a text to a length in units of UTF-16, in which some services count."""
+    lengths = list(accumulate(1 + (character > "\uffff") for character in text[: length_max + 1]))
+    if not lengths or lengths[-1] <= length_max:
+        return text
+    return text[: bisect_right(lengths, length_max - 3)] + "..."
 
 
 def build_mail(

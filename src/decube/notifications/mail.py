@@ -58,7 +58,8 @@ class MailServer:
         except smtplib.SMTPDataError as error:
             # Other mails can pass. It is retried because providers also give 5xx for a quota.
             raise ReceiverUnavailable(
-                f"the mail server rejects the mail to {mail['To']}: {error}"
+                f"the mail server rejects the mail to {mail['To']}: {error}",
+                smtp_code=error.smtp_code,
             ) from error
         except smtplib.SMTPException as error:
             raise Unavailable(f"the mail server rejects the mail: {error}") from error

@@ -77,7 +77,7 @@ class WebhookClient:
         self._timeout_s = timeout_s
 
     async def post(self, url: WebhookUrl, headers: Mapping[str, str], body: bytes) -> None:
-        """Post a body, and return once the receiver has accepted it.
+        """Post a body, and return once the receiver has accepted it. Without one, send a GET.
 
         Raises `Denied` for a blocked address, `ReceiverUnavailable` if the host works but rejects
         this URL, and `Unavailable` for all other failures.
@@ -112,9 +112,9 @@ class WebhookClient:
             if blocked:
                 raise _denied_error(url, blocked)
         return await send_request(
-            "POST",
+            "POST" if body else "GET",
             url.origin + url.path,
-            headers={"Content-Type": "application/json", **headers},
+            headers={"Content-Type": "application/json", **headers} if body else headers,
             body=body,
             tls=_tls_context() if url.is_secure else None,
             dialer=self._dialer._replace(resolve=resolve_allowed),

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import asyncio
 from functools import lru_cache
-from typing import TYPE_CHECKING, ClassVar, Final, Generic
+from typing import TYPE_CHECKING, ClassVar, Final
 
 import structlog
 
@@ -28,7 +28,7 @@ from decube.kit.text import escape_bytes
 from decube.objects.cache_comparison import CacheComparer
 from decube.objects.cache_compression import EntryCompressor
 from decube.objects.cache_history import CacheHistory
-from decube.objects.cache_storage import CacheEvent, Entries, Entry, IndexFunction, IndexScope, V
+from decube.objects.cache_storage import CacheEvent, Entries, Entry, IndexFunction, IndexScope
 from decube.objects.sorted_keys import SortedKeys
 from decube.store.pages import FIRST_PAGE_KEYS, next_page_key_limit
 from decube.store.types import LATEST, KeyRange, RangeRequest, Revision, WatchRequest
@@ -59,7 +59,7 @@ _SYSTEM_CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.cache")
 
 
-class Cache(Generic[V]):
+class Cache[V]:
     """A watch cache of the objects in a key range. `run` is its only writer.
 
     `view` raises `Corrupt` for a row that is not such an object. Each index maps a view to the

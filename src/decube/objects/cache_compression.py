@@ -11,11 +11,11 @@ from __future__ import annotations
 from bisect import bisect_right
 from operator import attrgetter
 from struct import Struct
-from typing import TYPE_CHECKING, Final, Generic, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from decube._native import lz4_compress, lz4_decompress
-from decube.objects.cache_storage import Entry, V
 from decube.store.types import KeyValue
+lazy from decube.objects.cache_storage import Entry
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -69,7 +69,7 @@ def packed_values(rows: Sequence[KeyValue]) -> list[bytes | tuple[bytes, bytes]]
     ]
 
 
-class EntryCompressor(Generic[V]):
+class EntryCompressor[V]:
     """Collects the new entries of a cache, and compresses them once they fill a batch."""
 
     def __init__(self) -> None:

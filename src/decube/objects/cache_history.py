@@ -5,23 +5,23 @@ from __future__ import annotations
 import asyncio
 from bisect import bisect_right
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final, Generic
+from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Compacted
-from decube.objects.cache_storage import CacheEvent, V
 from decube.store.types import Revision
+lazy from decube.objects.cache_storage import CacheEvent
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 
-    CacheWatch = AsyncIterator[tuple[CacheEvent[V], ...]]
+    type CacheWatch[V] = AsyncIterator[tuple[CacheEvent[V], ...]]
 
 EVENTS_MAX: Final = 10_000
 BYTES_MAX: Final = 64 * 1024 * 1024
 _REVISION: Final = attrgetter("revision")
 
 
-class CacheHistory(Generic[V]):
+class CacheHistory[V]:
     """A bounded buffer of a cache's recent events, which all its watches share.
 
     A watch keeps only its revision, so a slow one delays no other. If that revision has left the

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable
-from typing import TYPE_CHECKING, Final, Generic, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -14,12 +14,11 @@ from decube.store.types import KeyValue, Revision
 if TYPE_CHECKING:
     from collections.abc import Iterator, KeysView
 
-V = TypeVar("V")
 EVICTABLE_INDEXES_MAX: Final = 8
 """For each scope. The least recently used one is dropped."""
 
 
-class Entry(msgspec.Struct, Generic[V], eq=False, gc=False):
+class Entry[V](msgspec.Struct, eq=False, gc=False):
     """A cached object: its stored key-value pair, its decoded form, and its index values.
 
     Entries are numerous and have no cycles, so the garbage collector does not track them. Only
@@ -31,19 +30,19 @@ class Entry(msgspec.Struct, Generic[V], eq=False, gc=False):
     indexed: tuple[tuple[str, str], ...] = ()
 
 
-IndexFunction: TypeAlias = Callable[[Entry[V]], Collection[Hashable]]
-IndexScope: TypeAlias = tuple[str, str] | None
+type IndexFunction[V] = Callable[[Entry[V]], Collection[Hashable]]
+type IndexScope = tuple[str, str] | None
 """The entries with a value in a permanent index, like `("namespace", "default")`; None for all."""
 
 
-class _LazyIndexes(msgspec.Struct, Generic[V]):
+class _LazyIndexes[V](msgspec.Struct):
     """The lazy indexes of one scope."""
 
     pinned: dict[IndexFunction[V], LazyIndex[Entry[V]]] = {}
     evictable: dict[IndexFunction[V], LazyIndex[Entry[V]]] = {}
 
 
-class Entries(Generic[V]):
+class Entries[V]:
     """The entries of a cache, by key and by secondary index."""
 
     def __init__(self) -> None:
@@ -135,7 +134,7 @@ class Entries(Generic[V]):
                 yield from indexes.evictable.values()
 
 
-class CacheEvent(msgspec.Struct, Generic[V], frozen=True, gc=False):
+class CacheEvent[V](msgspec.Struct, frozen=True, gc=False):
     """A change of a cached object: `before` is None for a creation, `after` for a deletion.
 
     `size_bytes` is the size of the old and the new value together.

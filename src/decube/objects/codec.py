@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from typing import TYPE_CHECKING, Generic
+from typing import TYPE_CHECKING
 
 import msgspec
 import structlog
 from prometheus_client import CollectorRegistry, Counter
 
+from decube.kit.documents.unknown_fields import keep_unknown_fields
 from decube.kit.errors import Corrupt
 from decube.kit.text import escape_bytes
-from decube.model.metadata import NO_STORE_LEASE, NOT_STORED, ResourceVersion, StoreLease
+from decube.model.metadata import NO_STORE_LEASE, NOT_STORED, Resource, ResourceVersion, StoreLease
 from decube.model.names import Namespace
-from decube.objects.kind import T
-from decube.objects.unknown_fields import keep_unknown_fields
 
 if TYPE_CHECKING:
     from decube.objects.kind import Kind
@@ -22,14 +21,14 @@ if TYPE_CHECKING:
 
 _ENCODER = msgspec.json.Encoder()
 _NEWER_RELEASE = Namespace("(needs DeCube 0.3: upgrade this server)")
-"""Servers of 0.1 quote this in their error, and neither use nor change the object."""
+"""Releases before 0.9.0 stored this in some global objects, to hide them from servers of 0.1."""
 LOGGED_ROWS_REMEMBERED = 1024
 PART_LENGTH_MAX = 1024
 """Longest name or namespace in a key that the API accepts for deletion."""
 _log = structlog.get_logger("decube.registry")
 
 
-class Codec(Generic[T]):
+class Codec[T: Resource]:
     """Encodes and decodes the stored objects of one kind; reports those it cannot decode."""
 
     def __init__(self, kind: Kind[T], unreadable: UnreadableRows) -> None:
@@ -44,8 +43,6 @@ class Codec(Generic[T]):
     def encode(self, obj: T) -> bytes:
         """Encode an object, without the metadata that comes from its key's revisions and lease."""
         metadata = self._kind.with_namespace(obj).metadata
-        if not metadata.namespace and (is_new := self._kind.needs_newer_release) and is_new(obj):
-            metadata = msgspec.structs.replace(metadata, namespace=_NEWER_RELEASE)
         metadata = msgspec.structs.replace(
             metadata,
             resource_version=NOT_STORED,
@@ -69,9 +66,9 @@ class Codec(Generic[T]):
         """Decode a stored object; report it and raise `Corrupt` if it is unreadable."""
         try:
             obj = self._decoder.decode(row.value)
-        except msgspec.DecodeError as error:
+        except ValueError as error:
             raise self._corrupt_value_error(row, str(error)) from error
-        if obj.metadata.namespace == _NEWER_RELEASE and self._kind.needs_newer_release:
+        if obj.metadata.namespace == _NEWER_RELEASE:
             msgspec.structs.force_setattr(obj.metadata, "namespace", "")
         namespace, name = self._kind.identity(row.key)
         if self._kind.namespace_of is not None:
@@ -104,7 +101,7 @@ class Codec(Generic[T]):
         )
 
 
-def stamped(
+def stamped[T: Resource](
     obj: T,
     resource_version: ResourceVersion,
     *,
@@ -131,7 +128,11 @@ class UnreadableRows:
             ["resource"],
             registry=metrics or CollectorRegistry(),
         )
-        self._logged: OrderedDict[tuple[bytes, int], None] = OrderedDict()
+        self._logged: OrderedDict[tuple[bytes, int], str] = OrderedDict()
+
+    def versions(self) -> dict[tuple[bytes, int], str]:
+        """Return the resource of the values that were reported last, by their key and revision."""
+        return dict(self._logged)
 
     def report(self, resource: str, row: KeyValue, reason: str) -> None:
         """Count an undecodable value, and log it unless this version was logged before."""
@@ -139,7 +140,7 @@ class UnreadableRows:
         version = (row.key, row.mod_revision)
         if version in self._logged:
             return
-        self._logged[version] = None
+        self._logged[version] = resource
         if len(self._logged) > LOGGED_ROWS_REMEMBERED:
             self._logged.popitem(last=False)
         _log.error(

@@ -9,7 +9,7 @@ Cluster-wide kinds have no namespace in their keys.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 from msgspec.structs import replace
 
@@ -26,8 +26,6 @@ if TYPE_CHECKING:
 ROOT = "/decube/"
 """Never `/registry/`: that prefix belongs to a kube-apiserver that may share the store."""
 
-T = TypeVar("T", bound="Resource")
-
 
 class ApiKind(NamedTuple):
     """A kind's name in Kubernetes' API: group ("" is the core group), version and kind."""
@@ -43,7 +41,7 @@ class ApiKind(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Kind(Generic[T]):
+class Kind[T: "Resource"]:
     """One kind of object: `resource` names it in keys and URLs (plural), `noun` in messages.
 
     `type` can be constructed from `metadata` alone. `check` raises `Invalid` when an object breaks
@@ -52,9 +50,7 @@ class Kind(Generic[T]):
     rest unless it is given. `validate_name` returns a valid name or raises `Invalid`.
 
     Objects of a cluster-wide kind with `namespace_of` can still belong to a namespace, which that
-    derives from their content. It is stored in their metadata, so that earlier releases, which
-    expect none there, take such an object for unreadable instead of for a global one. The same
-    hides an object that `needs_newer_release`, because they would misread its fields.
+    derives from their content. It is stored in their metadata.
     """
 
     resource: str
@@ -67,7 +63,6 @@ class Kind(Generic[T]):
     root: str = ""
     check_name: Callable[[str], Name] = validate_name
     namespace_of: Callable[[T], Namespace] | None = None
-    needs_newer_release: Callable[[T], bool] | None = None
 
     def __post_init__(self) -> None:
         """Derive `root`."""

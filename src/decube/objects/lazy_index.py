@@ -7,15 +7,13 @@ most once for each version, and not at all while nobody reads the index.
 from __future__ import annotations
 
 from itertools import islice
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Hashable, Iterator, KeysView, Mapping
 
-EntryT = TypeVar("EntryT")
 
-
-class LazyIndex(Generic[EntryT]):
+class LazyIndex[EntryT]:
     """Finds entries by the values of a function. Call `refresh` before reading it."""
 
     def __init__(

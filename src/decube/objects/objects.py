@@ -8,17 +8,16 @@ the version that it was computed from. This module sets identity and bookkeeping
 from __future__ import annotations
 
 from copy import copy
-from typing import TYPE_CHECKING, Generic, Self
+from typing import TYPE_CHECKING, Self
 
 import msgspec
 
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import AlreadyExists, Conflict, Corrupt, NotFound, require
-from decube.model.metadata import NOT_STORED, ResourceVersion, StoreLease, Uid
+from decube.model.metadata import NOT_STORED, Resource, ResourceVersion, StoreLease, Uid
 from decube.model.names import Name, Namespace
 from decube.model.timestamps import rfc3339
 from decube.objects.codec import Codec, may_be_in_a_key, stamped
-from decube.objects.kind import T
 from decube.objects.pagination import Lister, ListQuery
 from decube.objects.watch import Watcher
 from decube.store.types import (
@@ -71,13 +70,15 @@ class Companions(msgspec.Struct, frozen=True, kw_only=True):
     compares: tuple[Compare, ...] = ()
     writes: tuple[Operation, ...] = ()
     beyond_quota: bool = False
-    """See `Txn.beyond_quota`."""
+    withdraws_access: bool = False
+    """See `Txn` for both."""
 
 
 NO_COMPANIONS = Companions()
+WITHDRAWAL = Companions(beyond_quota=True, withdraws_access=True)
 
 
-class Objects(Generic[T]):
+class Objects[T: Resource]:
     """CRUD and watch for the objects of one kind, with optimistic concurrency."""
 
     def __init__(
@@ -296,6 +297,7 @@ class Objects(Generic[T]):
                 success=(write, *companions.writes),
                 failure=(RangeRequest(range=KeyRange(key)),),
                 beyond_quota=companions.beyond_quota,
+                withdraws_access=companions.withdraws_access,
             )
         )
 

@@ -8,16 +8,16 @@ may have fewer objects than requested, even none, and still have a successor.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from decube.kit.errors import Compacted, Invalid
-from decube.model.metadata import ResourceVersion
+from decube.model.metadata import Resource, ResourceVersion
 from decube.model.names import Namespace
 from decube.model.selector import EVERYTHING, Selector
 from decube.objects.continue_token import ListCursor, decode_cursor, encode_cursor, listing_digest
-from decube.objects.kind import T
+from decube.objects.namespace_start import require_own_revision
 from decube.store.types import LATEST, KeyRange, RangeRequest, Revision
 
 if TYPE_CHECKING:
@@ -54,7 +54,7 @@ class ListQuery(msgspec.Struct, frozen=True, kw_only=True):
     continue_token: str = ""
 
 
-class Page(msgspec.Struct, Generic[T], frozen=True):
+class Page[T: Resource](msgspec.Struct, frozen=True):
     """Objects in key order, as they were at `resource_version`.
 
     `unreadable` is the number of rows that were left out, and `unreadable_names` has the first of
@@ -68,7 +68,7 @@ class Page(msgspec.Struct, Generic[T], frozen=True):
     unreadable_names: tuple[str, ...] = ()
 
 
-class Lister(Generic[T]):
+class Lister[T: Resource]:
     """Reads paginated lists of one kind."""
 
     def __init__(self, store: Store, kind: Kind[T], codec: Codec[T]) -> None:
@@ -84,6 +84,8 @@ class Lister(Generic[T]):
             self._kind.resource, query.namespace or "*", str(query.selector), *filters
         )
         position = decode_cursor(query.continue_token, listing) if query.continue_token else None
+        if position is not None:
+            await require_own_revision(self._store, query.namespace, position.resource_version)
         builder: _PageBuilder[T] = _PageBuilder(prefix, position, page_limit(query.limit))
         while not builder.is_full:
             result = await self._read_chunk(builder, query)
@@ -139,7 +141,7 @@ class Lister(Generic[T]):
         builder.more = result.more or taken < len(result.kvs)
 
 
-class _PageBuilder(Generic[T]):
+class _PageBuilder[T: Resource]:
     """Accumulates one page of a list, up to its limits of objects, bytes and scanned keys."""
 
     def __init__(self, prefix: bytes, position: ListCursor | None, limit: int) -> None:

@@ -8,10 +8,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Conflict, Exhausted, require
 from decube.store.types import Delete, KeyValue, Put, RangeResult, Revision, Txn, TxnResult
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
     from decube.store.protocol import Store
     from decube.store.types import Compare, RangeRequest
 
@@ -20,6 +23,8 @@ _WRITES_PER_GROUP: Final = 16
 """etcd allows 128 operations in a transaction, and nested ones get what the outer one leaves."""
 _BYTES_MAX: Final = 1 << 20
 _STAGED: Final = Revision(1)
+_ATTEMPTS_MAX: Final = 8
+_CONTENTION: Final = BackoffPolicy(initial_s=0.005, max_s=0.2)
 
 
 class StagedWrites:
@@ -68,3 +73,16 @@ class StagedWrites:
         """Write everything. Raises `Exhausted`, and `Conflict` if another writer was faster."""
         if not (await self._store.txn(self.transaction())).succeeded:
             raise Conflict("nothing was written, because an object has changed in the meantime")
+
+
+async def retry_on_conflict[T](stage_and_commit: Callable[[], Awaitable[T]]) -> T:
+    """Repeat a change while other writers are faster. A `Conflict` with a reason is final."""
+    backoff = Backoff(_CONTENTION)
+    for _ in range(_ATTEMPTS_MAX - 1):
+        try:
+            return await stage_and_commit()
+        except Conflict as error:
+            if "reason" in error.details:
+                raise
+        await backoff.pause()
+    return await stage_and_commit()

@@ -14,16 +14,16 @@ from __future__ import annotations
 
 from contextlib import asynccontextmanager
 from enum import Enum
-from typing import TYPE_CHECKING, Generic
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from decube.kit.errors import Compacted, Invalid
-from decube.model.metadata import ObjectMeta, ResourceVersion
+from decube.model.metadata import ObjectMeta, Resource, ResourceVersion
 from decube.model.names import Namespace
 from decube.model.selector import EVERYTHING, Selector
 from decube.objects.codec import stamped
-from decube.objects.kind import T
+from decube.objects.namespace_start import require_own_revision
 from decube.objects.pagination import PAGE_LIMIT_DEFAULT, ListQuery
 from decube.store.types import RangeRequest, Revision, WatchRequest
 
@@ -53,14 +53,14 @@ class WatchQuery(msgspec.Struct, frozen=True, kw_only=True):
     resource_version: ResourceVersion | None = None
 
 
-class ObjectEvent(msgspec.Struct, Generic[T], frozen=True):
+class ObjectEvent[T: Resource](msgspec.Struct, frozen=True):
     """A watch event with the new object, or for a deletion its last state."""
 
     type: ObjectEventType
     item: T
 
 
-class ObjectEventBatch(msgspec.Struct, Generic[T], frozen=True):
+class ObjectEventBatch[T: Resource](msgspec.Struct, frozen=True):
     """A batch of watch events, up to a `resource_version` from which the watch can resume.
 
     It is None while a watch lists the existing objects, because that cannot be resumed. Without
@@ -71,7 +71,7 @@ class ObjectEventBatch(msgspec.Struct, Generic[T], frozen=True):
     resource_version: ResourceVersion | None
 
 
-class Watcher(Generic[T]):
+class Watcher[T: Resource]:
     """Opens watches on one kind."""
 
     def __init__(self, store: Store, kind: Kind[T], codec: Codec[T], lister: Lister[T]) -> None:
@@ -94,6 +94,7 @@ class Watcher(Generic[T]):
         else:
             seen = query.resource_version
             await self._check_watchable_version(seen)
+            await require_own_revision(self._store, query.namespace, seen)
         request = WatchRequest(
             range=self._kind.scope(query.namespace),
             start_revision=Revision(seen + 1),

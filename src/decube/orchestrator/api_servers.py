@@ -7,15 +7,12 @@ It also tells the others that the server reads forwarded renewals of node Leases
 
     /decube/kubernetes/servers/HOST/PORT        HOST PORT
     /decube/kubernetes/servers-info/HOST/PORT   a `_ApiServerInfoAndLeaderStatus` in JSON
-
-Release a9347073 publishes only the first key, and fails on any other value below `servers/`.
 """
 
 from __future__ import annotations
 
 import math
-from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Literal, get_args
 
 import msgspec
 import structlog
@@ -24,24 +21,20 @@ from decube.client.destination import ServerAddress
 from decube.kit.errors import DecubeError, NotFound
 from decube.kit.net.addresses import Address
 from decube.model.reserved_addresses import ReservedAddressFields
-from decube.model.reserved_keys import API_SERVERS_PREFIX
+from decube.model.reserved_keys import API_SERVERS_PREFIX, SERVER_RECORDS_PREFIX
 from decube.model.servers import ServerInfo
-from decube.store.types import NO_LEASE, KeyRange, Put, RangeRequest, RangeResult, Txn
+from decube.store.pages import read_ranges
+from decube.store.row_format import RowFormat
+from decube.store.table import Table, commit
+from decube.store.types import NO_LEASE, RangeRequest
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.kit.clock import Clock
     from decube.store.protocol import Store
-    from decube.store.types import LeaseId
 
-_RECORDS: Final = b"/decube/kubernetes/servers-info/"
-# Two ranges, because the objects of an API group such as `servers.example.com` lie between them.
-_READ_SERVERS: Final = Txn(
-    success=tuple(
-        RangeRequest(range=KeyRange.prefix(prefix)) for prefix in (API_SERVERS_PREFIX, _RECORDS)
-    )
-)
+Capability = Literal["deployments", "drains"]
 _TTL_S: Final = 15
 _RENEWAL_S: Final = 5.0
 _log = structlog.get_logger("decube.kubernetes")
@@ -53,9 +46,31 @@ class _ApiServerInfoAndLeaderStatus(msgspec.Struct, frozen=True):
     info: ServerInfo
     is_leader: bool
     reserved: ReservedAddressFields = ReservedAddressFields()
-    """What Services must leave to this server. Older releases publish none."""
-    rejects_retired: bool = False
-    """Whether it locks retired machines out. Older releases do not."""
+    """What Services must leave to this server."""
+    rejects_retired: bool = True
+    """Without this, servers before 0.9.0 warn at the retirement of a machine."""
+    capabilities: tuple[str, ...] = ()
+    """What it does when it leads, as far as earlier releases do not."""
+    runs_drains: bool = False
+    """The capability `drains`, as servers of 0.9.0 read and write it."""
+
+    def has(self, capability: Capability) -> bool:
+        """Return whether the server has a capability."""
+        return capability in self.capabilities or (capability == "drains" and self.runs_drains)
+
+
+def _parse_address(value: bytes) -> ServerAddress:
+    host, port = value.decode().split()
+    return ServerAddress(host, int(port))
+
+
+_ADDRESS: Final = RowFormat[ServerAddress](
+    lambda address: f"{address.host} {address.port}".encode(), _parse_address
+)
+SERVER_ADDRESSES: Final = Table(API_SERVERS_PREFIX, _ADDRESS, "servers")
+SERVER_RECORDS: Final = Table(SERVER_RECORDS_PREFIX, _ApiServerInfoAndLeaderStatus, "servers")
+# Two ranges, because the objects of an API group such as `servers.example.com` lie between them.
+_READS: Final = [RangeRequest(range=table.keys()) for table in (SERVER_ADDRESSES, SERVER_RECORDS)]
 
 
 class PeerApiServerTracker:
@@ -79,9 +94,8 @@ class PeerApiServerTracker:
         self._can_forward_until_s = -math.inf
         self._addresses: tuple[ServerAddress, ...] = ()
         self._own_info: ServerInfo | None = None
-        self._servers: tuple[ServerInfo, ...] = ()
+        self._records: tuple[_ApiServerInfoAndLeaderStatus, ...] = ()
         self._own_reserved = reserved
-        self._rejecting_retired: set[str] = set()
         self._reserved_by_server: dict[str, ReservedAddressFields] = {}
 
     def set_own_addresses(self, own: ServerAddress, name: str, rest_url: str) -> None:
@@ -97,16 +111,9 @@ class PeerApiServerTracker:
         if own is None:
             return ()
         # An earlier process of this server can still have a key.
-        others = (
-            peer for peer in self._servers if peer.kubernetes_address != own.kubernetes_address
-        )
+        peers = (record.info for record in self._records)
+        others = (peer for peer in peers if peer.kubernetes_address != own.kubernetes_address)
         return own, *others
-
-    def servers_accepting_retired(self) -> list[str]:
-        """Return the running servers of releases that lock nobody out, by name or address."""
-        names = {server.kubernetes_address: server.name for server in self._servers}
-        others = (str(Address(*address)) for address in self._addresses if address != self.own)
-        return [names.get(other, other) for other in others if other not in self._rejecting_retired]
 
     def reserved_addresses(self) -> list[ReservedAddressFields]:
         """Return what each running server reserves, in the same order on all of them."""
@@ -118,6 +125,11 @@ class PeerApiServerTracker:
             ReservedAddressFields(machines=tuple(sorted(hosts))),
         ]
 
+    def servers_without(self, capability: Capability) -> list[str]:
+        """Return the names of the running servers that would lack a capability as the leader."""
+        lacking = [record.info for record in self._records if not record.has(capability)]
+        return [server.name for server in self.cached_running_servers()[1:] if server in lacking]
+
     def all_addresses(self) -> tuple[ServerAddress, ...]:
         """Return the addresses of all API servers."""
         if self.own is None or self.own in self._addresses:
@@ -127,7 +139,7 @@ class PeerApiServerTracker:
     def can_forward_node_lease_renewals(self) -> bool:
         """Return whether API servers may batch node Lease renewals and send them to each other.
 
-        This requires other running API servers, none of them too old to support forwarding.
+        This requires other running API servers, each with its record.
         """
         return self.lease != NO_LEASE and self._clock.monotonic_s() < self._can_forward_until_s
 
@@ -137,7 +149,11 @@ class PeerApiServerTracker:
             if self.own is not None and self._own_info is not None:
                 try:
                     record = _ApiServerInfoAndLeaderStatus(
-                        self._own_info, self._is_leader(), self._own_reserved, rejects_retired=True
+                        self._own_info,
+                        self._is_leader(),
+                        self._own_reserved,
+                        capabilities=get_args(Capability),
+                        runs_drains=True,
                     )
                     await self._publish_own_address(self.own, record)
                     await self.refresh_cached_server_list()
@@ -160,42 +176,35 @@ class PeerApiServerTracker:
         if record == self._published:
             return
         lease = self.lease or (await self._store.lease_grant(_TTL_S)).id
-        name = f"{own.host}/{own.port}".encode()
-        rows = (
-            Put(API_SERVERS_PREFIX + name, f"{own.host} {own.port}".encode(), lease=lease),
-            Put(_RECORDS + name, msgspec.json.encode(record), lease=lease),
+        name = _key_name(own)
+        await commit(
+            self._store,
+            SERVER_ADDRESSES.row(name).overwriting(own, lease=lease),
+            SERVER_RECORDS.row(name).overwriting(record, lease=lease),
         )
-        await self._store.txn(Txn(success=rows))
         self.lease, self._published = lease, record
 
     async def refresh_cached_server_list(self) -> None:
         """Refresh the cached list of API servers from what they have published in the store."""
         started_s = self._clock.monotonic_s()
-        results = (await self._store.txn(_READ_SERVERS)).results
-        rows = [row for result in results if isinstance(result, RangeResult) for row in result.kvs]
-        addresses: list[ServerAddress] = []
-        records: dict[LeaseId, _ApiServerInfoAndLeaderStatus] = {}
-        for row in rows:
-            with suppress(msgspec.DecodeError, ValueError):  # A damaged row fails alone.
-                if row.key.startswith(_RECORDS):
-                    records[row.lease] = msgspec.json.decode(
-                        row.value, type=_ApiServerInfoAndLeaderStatus
-                    )
-                else:
-                    host, port = row.value.decode().split()
-                    addresses.append(ServerAddress(host, int(port)))
-        self._addresses = tuple(addresses)
-        self._servers = tuple(record.info for record in records.values())
+        rows = [row for result in await read_ranges(self._store, _READS) for row in result.kvs]
+        addresses, listing = SERVER_ADDRESSES.decode_all(rows), SERVER_RECORDS.decode_all(rows)
+        if self.own is not None and _key_name(self.own) in addresses.damaged | listing.damaged:
+            self._published = None  # So this server writes its rows again.
+        records = {row.lease: row.value for row in listing.rows.values()}
+        self._addresses = tuple(addresses.readable.values())
+        self._records = tuple(records.values())
         self._reserved_by_server = {
             record.info.kubernetes_address: record.reserved for record in records.values()
-        }
-        self._rejecting_retired = {
-            record.info.kubernetes_address for record in records.values() if record.rejects_retired
         }
         can_forward = (
             any(lease != self.lease for lease in records)
             and all(row.lease in records for row in rows)
-            # An older leader can be unlisted: servers with the same address share their keys.
+            # The leader can be unlisted: servers with the same address share their keys.
             and any(record.is_leader for record in records.values())
         )
         self._can_forward_until_s = started_s + _TTL_S if can_forward else -math.inf
+
+
+def _key_name(server: ServerAddress) -> str:
+    return f"{server.host}/{server.port}"

@@ -34,7 +34,9 @@ from decube.registry.options import WriteOptions
 from decube.registry.storage.containerless_pods import find_missing_namespaces
 from decube.registry.strategies.apiregistration import build_built_in_api_service
 from decube.store.pages import has_rows
-from decube.store.types import KeyRange, Put, Txn, is_absent
+from decube.store.row_format import RAW
+from decube.store.table import Table
+from decube.store.types import KeyRange
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
@@ -58,8 +60,8 @@ async def create_system_objects(
     require_matching_network_settings(
         networks._asdict(), await store_cluster_networks_if_absent(store, networks)
     )
-    secret = Put(KUBERNETES_SECRET_KEY, RandomIds().token().encode())
-    await store.txn(Txn(compares=(is_absent(secret.key),), success=(secret,)))
+    secret = Table(KUBERNETES_SECRET_KEY, RAW, "the secret of the servers").row()
+    await secret.create(store, RandomIds().token().encode())
     for priority_class in SYSTEM_PRIORITY_CLASSES:
         await _create_object_if_missing(registry, PRIORITY_CLASSES, priority_class)
     for name in (*await _namespaces_to_migrate(store), *SYSTEM_NAMESPACES):
@@ -83,7 +85,7 @@ async def bootstrap_cluster(
         try:
             await create_system_objects(registry, store, pod_tunnel, has_dns=has_dns)
             await _create_built_in_api_services(registry)
-        except (Exhausted, Unavailable):
+        except Exhausted, Unavailable:
             await backoff.pause()
         else:
             break

@@ -45,6 +45,8 @@ class ControlPlaneOptions:
     """The CA of client certificates, for extension servers, if it is not the cluster's CA."""
     has_dns: bool = True
     """Whether there is the Service `kube-dns`, which agents serve."""
+    has_volume_snapshots: bool = False
+    """Whether `snapshot.storage.k8s.io` is served without its CRDs, unlike in Kubernetes."""
     reserved: ReservedAddressFields | None = None
     """What this server reserves. None lets Services have any address, as in Kubernetes."""
     virtual_addresses: VirtualAddressConfig = field(default_factory=VirtualAddressConfig)

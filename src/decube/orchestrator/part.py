@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
-from functools import cache, partial
+from functools import cached_property
 from importlib import import_module
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, cast
 
 from decube.apiserver.aggregation.aggregator import Aggregator
 from decube.apiserver.app import KubernetesApi
 from decube.apiserver.audit import Auditor
+from decube.apiserver.built_in_routes import BuiltInRoutes
+from decube.apiserver.handlers.diagnosis import ObjectHealthDiagnosisHandler
 from decube.apiserver.health import ApiServerReadinessTracker, ControlPlaneHealthReporter
+from decube.apiserver.history.revision_times import RevisionTimeEstimator
 from decube.apiserver.identity.ingress import IngressIdentity
 from decube.apiserver.identity.ledger import CredentialLedger
 from decube.apiserver.identity.revocations import TokenRevocationCache
@@ -22,22 +24,21 @@ from decube.apiserver.rest_api_pod_writer import RestApiPodWriter
 from decube.apiserver.router import Router
 from decube.apiserver.streaming.agent_connections import AgentConnectionBroker
 from decube.apiserver.streaming.tunnels import AgentTunnelDialer
-from decube.controllers.api_server import new_api_server_controllers
 from decube.controllers.config import ControllerConfig
 from decube.controllers.node_lifecycle.health import NODE_MONITOR_GRACE_S
-from decube.controllers.runtime.runner import controller_task_factories
 from decube.kit.clock import SystemClock
+from decube.kit.disk_reserve import registered_reclaimer
 from decube.kit.ids import RandomIds
-from decube.kit.tasks import cancel_and_wait
+from decube.kube.kinds import NAMESPACES
+from decube.kube.node_users import default_node_name
 from decube.kube.usage.reports import ResourceUsageCache
+from decube.kube.volume_snapshots.definitions import snapshot_definitions
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 from decube.model.reserved_addresses import ReservedAddressFields, ReservedAddressSet
 from decube.model.virtual_addresses import pool_addresses
 from decube.orchestrator.api_servers import PeerApiServerTracker
-from decube.orchestrator.bootstrap import bootstrap_cluster, create_system_objects
-from decube.orchestrator.charts.activation import run_charts_while_enabled
 from decube.orchestrator.charts.config import ChartConfig
-from decube.orchestrator.migrations.runner import complete_migrations, try_migrating_objects
+from decube.orchestrator.leader import ControlPlaneLeader
 from decube.orchestrator.object_fields import ObjectFields
 from decube.orchestrator.options import DEFAULT_OPTIONS, SCHEDULER, ControlPlaneOptions
 from decube.orchestrator.renewal_forwarding import LeaseRenewalForwarder
@@ -51,9 +52,10 @@ from decube.registry.reserved_addresses import ReservedAddressLister
 from decube.registry.service import Registry
 from decube.registry.storage.encryption import EncryptingStore
 from decube.registry.storage.node_leases import NodeLeaseStore
-from decube.scheduler.start import preload_scheduler, run_scheduler_once_node_or_pod_exists
-from decube.serving.part import Part, Task
+from decube.scheduler.start import preload_scheduler
+from decube.serving.part import ClusterRoutes, Part, Task
 from decube.serving.problem_source import PerUserProblemSource
+lazy from decube.scheduler.simulation import SimulationLoader
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -63,29 +65,18 @@ if TYPE_CHECKING:
     from decube.apiserver.handlers.machine_join import MachineRegistrar
     from decube.apiserver.identity.cluster import ClusterIdentity
     from decube.apiserver.plans.handler import PlanHandler
-    from decube.controllers.runtime.controller import AnyController
     from decube.kit.crypto.encryption import Encryption
     from decube.kube.kinds import ResourceKind
+    from decube.kube.placement.simulation import Simulation
     from decube.model.job_resources import JobResources
     from decube.model.namespace_content import NamespaceContent
     from decube.orchestrator.node_registry.configuration import NodeHeartbeatConfig
-    from decube.reconcile.supervisor import ControllerStatus
     from decube.registry.quotas.enforcer import QuotaEnforcer
     from decube.serving.node_info import NodeInfoSource
     from decube.serving.rest.asgi import ASGIApp
     from decube.serving.rest.routing import RestRoutes, RestStreams
     from decube.serving.rest.streams import Drain
     from decube.store.protocol import Store
-
-_PUBLISHERS_OF_KEYS: Final = frozenset(
-    {
-        "cluster-authentication-trust-controller",
-        "ingress-certificate-controller",
-        "ingress-route-controller",
-        "root-ca-certificate-publisher-controller",
-        "serviceaccount-token-controller",
-    }
-)
 
 
 class KubernetesControlPlanePart(Part):
@@ -116,7 +107,6 @@ class KubernetesControlPlanePart(Part):
         self.namespace_content: NamespaceContent | None = None
         self.server_hosts: Callable[[], Sequence[str] | None] = lambda: None
         self._node_grace_s = node_grace_s
-        self._pod_tunnel = pod_tunnel
         self._networks = networks
         self._options = options
         self._is_store_remote = is_store_remote
@@ -127,16 +117,17 @@ class KubernetesControlPlanePart(Part):
         self._clock = SystemClock()
         self._is_leading = False
         self._optional_tasks: list[Task] = []
-        encrypted = EncryptingStore(store, self._encryption)
+        self.encrypting_store = encrypted = EncryptingStore(store, self._encryption)
         self._leases = NodeLeaseStore(encrypted, self._clock, lambda: self._is_leading)
-        self._watch_caches = WatchCacheManager(self._leases)
+        definitions = snapshot_definitions() if options.has_volume_snapshots else ()
+        self._watch_caches = WatchCacheManager(self._leases, definitions)
         self._supervisor = Supervisor(self._clock)
         # Only one set of controllers runs at a time: they share the cache of relations.
         self._controllers_lock = asyncio.Lock()
         self.health = ControlPlaneHealthReporter(self._watch_caches, self._supervisor)
-        links = self.agents = AgentConnectionBroker(RandomIds())
+        self.agents = AgentConnectionBroker(RandomIds())
         self._listers = ObjectLister(
-            self._leases, self._watch_caches, self._clock, AgentTunnelDialer(links)
+            self._leases, self._watch_caches, self._clock, AgentTunnelDialer(self.agents)
         )
         self._create_server_and_address_trackers(store)
         registry = self._registry = self._new_registry(self._leases)
@@ -152,15 +143,33 @@ class KubernetesControlPlanePart(Part):
         )
         self._aggregator = Aggregator(self._watch_caches, self._listers, identity, self._clock)
         self._drain = drain
-        router = self._new_api_router(store, guard, links, registrar)
-        self._revision_times = router.history.revision_times
-        self._diagnosis = router.diagnosis
-        self._serve_jobs, self.serve_images = router.serve_jobs, router.serve_images
-        self.serve_backups, self.serve_machine_plans = router.serve_backups, router.serve_plans
+        router = self._new_api_router(guard)
+        self._serve_own_routes(router, store, registrar)
+        self._serve_jobs, self.serve_routes = router.serve_jobs, router.serve_routes
         self.api = KubernetesApi(router, Auditor(guard), drain)
         self.flat_pods = RestApiPodWriter(router.access, registry, self._watch_caches)
         self.role_store = QuotaEnforcingRoleStore(store, registry.quotas)
         self._renewals = LeaseRenewalForwarder(store, self._leases, self.servers, self._clock)
+        self._leader = self._new_leader(pod_tunnel)
+
+    def _new_leader(self, pod_tunnel: str) -> ControlPlaneLeader:
+        charts = None
+        if self._options.charts is not None:
+            charts = ChartConfig(
+                self._options.charts, self._identity, self._token_key, self.servers
+            )
+        return ControlPlaneLeader(
+            watch_caches=self._watch_caches,
+            supervisor=self._supervisor,
+            readiness=self._readiness,
+            identity=self._identity,
+            clock=self._clock,
+            options=self._options,
+            pod_tunnel=pod_tunnel,
+            charts=charts,
+            agents=self.agents,
+            new_config=self._new_controller_config,
+        )
 
     def _create_token_key_and_ledger(self) -> None:
         active = self._identity.versions("tokens").active
@@ -189,13 +198,7 @@ class KubernetesControlPlanePart(Part):
             of_servers = self.servers.reserved_addresses
             self._reserved = ReservedAddressLister(self._watch_caches, self._networks, of_servers)
 
-    def _new_api_router(
-        self,
-        store: Store,
-        guard: AlwaysOnGuard,
-        links: AgentConnectionBroker,
-        registrar: MachineRegistrar | None,
-    ) -> Router:
+    def _new_api_router(self, guard: AlwaysOnGuard) -> Router:
         router = Router(
             self._leases,
             self._registry,
@@ -204,23 +207,60 @@ class KubernetesControlPlanePart(Part):
             guard=guard,
             clock=self._clock,
             token_key=self._token_key,
-            certificates=NodeCertificateSigner(self._identity, self.ledger.has_seen),
             usage=self._usage,
-            addresses=self._addresses,
-            links=links,
+            links=self.agents,
             readiness=self._readiness,
             aggregator=self._aggregator,
-            drain=self._drain,
-            registrar=registrar,
             is_store_remote=self._is_store_remote,
         )
-        router.monitoring_directory = self._options.monitoring_directory
         router.access.ledger = self.ledger
-        router.change_plans = cache(lambda: self._new_plan_handler(router))
-        if self._options.virtual_addresses:
-            claims = router.serve_virtual_addresses(store, self._options.virtual_addresses)
-            self._optional_tasks.append(Task("kubernetes-virtual-addresses", claims.watch_claims))
         return router
+
+    def _serve_own_routes(
+        self, router: Router, store: Store, registrar: MachineRegistrar | None
+    ) -> None:
+        """Add the routes below `/decube/v1/` that need no other part."""
+        registry, clock, virtual = self._registry, self._clock, self._options.virtual_addresses
+        self._revision_times = RevisionTimeEstimator(registry.current_store_revision, clock)
+        self._diagnosis = ObjectHealthDiagnosisHandler(
+            self._watch_caches, router.access, router.denials, clock, registry.reserved
+        )
+        built_in = BuiltInRoutes(
+            router=router,
+            store=self._leases,
+            registry=registry,
+            listers=self._listers,
+            clock=clock,
+            drain=self._drain,
+            certificates=NodeCertificateSigner(self._identity, self.ledger.has_seen),
+            links=self.agents,
+            addresses=self._addresses,
+            diagnosis=self._diagnosis,
+            revision_times=self._revision_times,
+            registrar=registrar,
+            monitoring_directory=self._options.monitoring_directory,
+            virtual_addresses=virtual,
+        )
+        plans = ClusterRoutes(("change-plans",), lambda: self._new_plan_handler(router))
+        router.serve_routes((*built_in.declared(), plans))
+        if virtual:
+            from decube.apiserver.handlers import virtual_addresses  # noqa: PLC0415 - optional
+
+            claims = virtual_addresses.VirtualAddressHandler(store, virtual, clock)
+            router.serve_routes((ClusterRoutes(("virtual-addresses",), lambda: claims),))
+            self._optional_tasks.append(Task("kubernetes-virtual-addresses", claims.watch_claims))
+
+    async def _offer_deleted_volumes(self) -> None:
+        """Let this machine's deleted volumes go before the server lacks space for an operation."""
+
+        async def reclaim(directory: Path, missing_bytes: int) -> bool:
+            from decube.apiserver.deleted_volumes import agents  # noqa: PLC0415 - rarely needed
+
+            trashes = agents.NodeTrashes(self.agents, self._listers)
+            return await trashes.reclaim(directory, missing_bytes)
+
+        with registered_reclaimer(reclaim):
+            await asyncio.Event().wait()
 
     def _new_plan_handler(self, router: Router) -> PlanHandler:
         from decube.apiserver.plans.handler import PlanHandler  # noqa: PLC0415 - only with plans
@@ -248,7 +288,7 @@ class KubernetesControlPlanePart(Part):
         )
 
     def with_well_known_paths(self, api: ASGIApp) -> ASGIApp:
-        """Add the public paths of the Kubernetes port: ACME challenges and the Ingress CA."""
+        """Add the public paths of the Kubernetes API: ACME challenges and the Ingress CA."""
         return WellKnownPaths(api, self._watch_caches, IngressIdentity(self._identity))
 
     def _web_urls(self) -> list[str] | None:
@@ -260,6 +300,19 @@ class KubernetesControlPlanePart(Part):
     def listers(self) -> ObjectLister:
         """The objects in the watch caches."""
         return self._listers
+
+    @cached_property
+    def _simulations(self) -> SimulationLoader:
+        return SimulationLoader(self._watch_caches, self._clock)
+
+    async def simulate_scheduler(self) -> Simulation | None:
+        """Return a simulation of the scheduler, or None if the cluster is too large for one."""
+        return await self._simulations.load()
+
+    async def find_namespace_uid(self, name: str) -> str:
+        """Return the uid of a namespace as the store has it, or "" if there is none."""
+        namespace = await self._listers.get_from_store(NAMESPACES, "", name)
+        return "" if namespace is None else namespace["metadata"]["uid"]
 
     def served_kinds(self) -> Sequence[ResourceKind]:
         """Return the built-in and custom kinds."""
@@ -300,7 +353,7 @@ class KubernetesControlPlanePart(Part):
         """
         from decube.serving.rest.routing import RestRoutes  # noqa: PLC0415 - envtest has no REST
 
-        mounts = {"/kubernetes": cast("ASGIApp", self.api)}
+        mounts = {"/kubernetes": self.with_well_known_paths(cast("ASGIApp", self.api))}
         if self._node_heartbeat_config is None:
             return RestRoutes(mounts=mounts)
         # Most servers do not need this module.
@@ -333,6 +386,7 @@ class KubernetesControlPlanePart(Part):
             Task("kubernetes-renewal-receiver", self._renewals.run_receiver),
             Task("kubernetes-open-streams", self.api.streams.run),
             Task("kubernetes-revision-times", self._revision_times.run),
+            Task("kubernetes-deleted-volumes", self._offer_deleted_volumes),
             Task("kubernetes-takeover", self._prepare_takeover),
             *self._optional_tasks,
         )
@@ -368,7 +422,7 @@ class KubernetesControlPlanePart(Part):
         async with self._controllers_lock:
             self._is_leading = True
             try:
-                await self._bootstrap_and_run_controllers(registry, store)
+                await self._leader.bootstrap_and_run_controllers(registry, store)
             finally:
                 self._is_leading = False
 
@@ -378,23 +432,10 @@ class KubernetesControlPlanePart(Part):
         When etcd is out of space, no leader can be elected, but deletions must still free space.
         """
         async with self._controllers_lock:
-            await self._watch_caches.definitions.cache.wait_until_loaded()
-            needed = [
-                controller
-                for controller in self._new_controllers()
-                if controller.runs_on_full_store
-            ]
-            await self._supervisor.run(
-                controller_task_factories(
-                    needed,
-                    self._new_registry_for_controllers(store),
-                    self._watch_caches,
-                    self._clock,
-                )
-            )
+            await self._leader.run_deletion_controllers(self._new_registry_for_controllers(store))
 
-    def _new_controllers(self) -> list[AnyController]:
-        config = ControllerConfig(
+    def _new_controller_config(self) -> ControllerConfig:
+        return ControllerConfig(
             ca_certificate=self._identity.ca_bundle,
             client_ca_certificate=self._options.client_ca_pem or self._replacement_client_ca(),
             kubelet_ca_certificate=self._identity.kubelet_ca_bundle,
@@ -406,47 +447,21 @@ class KubernetesControlPlanePart(Part):
             aggregator=self._aggregator,
             terminal_pods_max=self._options.terminal_pods_max,
             node_grace_s=self._node_grace_s,
+            is_agent_responding=self.agents.is_agent_responding,
+            host_name=default_node_name(),
             networks=self._networks,
             load_balancer_pool=pool_addresses(self._options.virtual_addresses.pool),
+            fence_store=self._leases,
             namespace_content=self.namespace_content,
             ingress_identity=IngressIdentity(self._identity),
             web_urls=self._web_urls,
             reserved=self._reserved.current if self._reserved else ReservedAddressSet,
         )
-        controllers = new_api_server_controllers(self._watch_caches, config)
-        if self._options.controllers:
-            from decube.controllers.manager import new_controllers  # noqa: PLC0415 - only the leader
-
-            controllers += (
-                controller
-                for controller in new_controllers(self._watch_caches, config)
-                if self._options.is_controller_enabled(controller.name)
-            )
-        return controllers
 
     def _replacement_client_ca(self) -> str:
         """Extension servers cannot tell a forged certificate, so they never trust an old CA."""
         is_rotated = "ca" in self._identity.rotations
         return self._identity.client_ca.certificate.decode() if is_rotated else ""
-
-    async def _run_with_current_keys(
-        self, name: str, registry: Registry, status: ControllerStatus
-    ) -> None:
-        """Run a controller that publishes CAs or tokens, and start it anew when they change."""
-        while True:
-            seen = self._identity.rotations
-            named = [
-                controller for controller in self._new_controllers() if controller.name == name
-            ]
-            run = controller_task_factories(named, registry, self._watch_caches, self._clock)[name]
-            running = asyncio.ensure_future(run(status))
-            changed = asyncio.ensure_future(self._identity.wait_for_change(seen))
-            try:
-                await asyncio.wait((running, changed), return_when=asyncio.FIRST_COMPLETED)
-                if running.done():
-                    return running.result()
-            finally:
-                await cancel_and_wait(running, changed)
 
     def _new_registry_for_controllers(self, store: Store) -> Registry:
         return self._new_registry(EncryptingStore(store, self._encryption), self._registry.quotas)
@@ -465,34 +480,3 @@ class KubernetesControlPlanePart(Part):
             quotas=quotas,
             reserved=self._reserved,
         )
-
-    async def _bootstrap_and_run_controllers(self, registry: Registry, store: Store) -> None:
-        tunnel, has_dns = self._pod_tunnel, self._options.has_dns
-        # Before the controllers, so that readiness implies all system objects exist.
-        # The tasks "bootstrap" and "migrations" retry and report a failure.
-        with self._readiness.postponed():
-            with suppress(Exception):
-                await create_system_objects(registry, store, tunnel, has_dns=has_dns)
-            record = await try_migrating_objects(registry, store, self._clock)
-        # Without the CRDs, the garbage collector could not find owners of custom kinds.
-        await self._watch_caches.definitions.cache.wait_until_loaded()
-        watch_caches, clock = self._watch_caches, self._clock
-        tasks = controller_task_factories(self._new_controllers(), registry, watch_caches, clock)
-        for name in tasks.keys() & _PUBLISHERS_OF_KEYS:
-            tasks[name] = partial(self._run_with_current_keys, name, registry)
-        if self._options.is_controller_enabled(SCHEDULER):
-            tasks[SCHEDULER] = partial(
-                run_scheduler_once_node_or_pod_exists, registry, watch_caches, clock
-            )
-        if self._options.charts is not None:
-            charts = ChartConfig(
-                self._options.charts, self._identity, self._token_key, self.servers
-            )
-            tasks["helm-chart-controller"] = partial(
-                run_charts_while_enabled, charts, registry, watch_caches, clock
-            )
-        tasks["bootstrap"] = lambda _: bootstrap_cluster(
-            registry, store, clock, tunnel, has_dns=has_dns
-        )
-        tasks["migrations"] = partial(complete_migrations, registry, store, clock, record)
-        await self._supervisor.run(tasks)

@@ -12,6 +12,7 @@ because the nodes renew again. `NodeLeaseStore` stores renewals while forwarding
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -20,7 +21,8 @@ import structlog
 from decube.kit.backoff import Backoff
 from decube.kit.errors import Closed, DecubeError
 from decube.registry.storage.node_leases import PeerLeaseRenewal
-from decube.store.types import KeyRange, Put, Txn, WatchRequest, format_lease_id
+from decube.store.table import RowDamaged, Table, TableRow
+from decube.store.types import WatchRequest, format_lease_id
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
@@ -29,7 +31,6 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
 
-_KEY_PREFIX: Final = b"/decube/kubernetes/lease-renewals/"
 _INTERVAL_S: Final = 2.0
 _BATCH_RENEWALS_MAX: Final = 2_000
 """With the longest node names, a batch is below half of the store's request limit."""
@@ -45,6 +46,9 @@ class _LeaseRenewalBatch(msgspec.Struct, frozen=True):
     renewals: list[PeerLeaseRenewal]
 
 
+BATCHES: Final = Table(b"/decube/kubernetes/lease-renewals/", _LeaseRenewalBatch, "heartbeats")
+
+
 class LeaseRenewalForwarder:
     """Exchanges node Lease renewals (heartbeats) between this API server and its peers."""
 
@@ -57,8 +61,8 @@ class LeaseRenewalForwarder:
         self._clock = clock
 
     @property
-    def _storage_key_for_sent_renewals(self) -> bytes:
-        return _KEY_PREFIX + format_lease_id(self._servers.lease).encode()
+    def _own_row(self) -> TableRow[_LeaseRenewalBatch]:
+        return BATCHES.row(format_lease_id(self._servers.lease))
 
     async def run_sender(self) -> None:
         """Periodically send new node Lease renewals to the other API servers, until cancelled."""
@@ -71,26 +75,23 @@ class LeaseRenewalForwarder:
                     _log.debug("renewals of node leases cannot be sent now", error=error.message)
 
     async def _write_renewal_batches(self, renewals: list[PeerLeaseRenewal]) -> None:
-        key, lease = self._storage_key_for_sent_renewals, self._servers.lease
+        row, lease = self._own_row, self._servers.lease
         for start in range(0, len(renewals), _BATCH_RENEWALS_MAX):
             batch = _LeaseRenewalBatch(renewals[start : start + _BATCH_RENEWALS_MAX])
-            await self._store.txn(Txn(success=(Put(key, msgspec.json.encode(batch), lease),)))
+            await row.overwrite(self._store, batch, lease=lease)
             self._leases.mark_renewals_forwarded(batch.renewals)
 
     async def run_receiver(self) -> None:
         """Merge the node Lease renewals that other servers forward, until cancelled."""
         backoff = Backoff(clock=self._clock)
-        request = WatchRequest(range=KeyRange.prefix(_KEY_PREFIX))
+        request = WatchRequest(range=BATCHES.keys())
         while True:
             try:
                 async with self._store.watch(request) as changes:
                     async for change in changes:
                         backoff.reset()
                         for event in change.events:
-                            if (
-                                not event.deleted
-                                and event.kv.key != self._storage_key_for_sent_renewals
-                            ):
+                            if not event.deleted and event.kv.key != self._own_row.key:
                                 self._merge_renewals_received_from_peer(event.kv)
             except Closed:
                 return
@@ -99,9 +100,5 @@ class LeaseRenewalForwarder:
             await backoff.pause()
 
     def _merge_renewals_received_from_peer(self, row: KeyValue) -> None:
-        try:
-            batch = msgspec.json.decode(row.value, type=_LeaseRenewalBatch)
-        except msgspec.DecodeError as error:
-            _log.warning("an unreadable batch of node lease renewals is skipped", error=str(error))
-        else:
-            self._leases.merge_renewals_from_peer(batch.renewals)
+        with suppress(RowDamaged):  # The nodes renew again.
+            self._leases.merge_renewals_from_peer(BATCHES.decode(row).value.renewals)

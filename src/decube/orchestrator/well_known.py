@@ -1,8 +1,8 @@
-"""Serves ACME challenges and the Ingress CA's certificate on the Kubernetes port, to anyone.
+"""Serves ACME challenges and the Ingress CA's certificate beside the Kubernetes API, to anyone.
 
-Traefik passes challenges here, because every node reaches this port already. A response depends
-only on the token and the account's public key, so every server can give it, and it helps no other
-account.
+Traefik passes challenges to the Kubernetes port, because every node reaches it already. Commands
+ask at the REST port after a login. A response depends only on the token and the account's public
+key, so every server can give it, and it helps no other account.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Plans: what a change would do to a cluster. The engine is `decube.plan_sandbox`."""
+"""Plans: what a change would do to a cluster. The engine is `decube.plans.sandbox`."""

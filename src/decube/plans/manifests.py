@@ -18,7 +18,7 @@ def without_string_data(secret: Object) -> Object:
     try:
         encoded = {key: b64encode(text.encode()).decode() for key, text in texts.items()}
         return {**moved, "data": {**(secret.get("data") or {}), **encoded}}
-    except (AttributeError, TypeError, UnicodeError):
+    except AttributeError, TypeError, UnicodeError:
         return secret  # The server names the wrong field.
 
 

@@ -49,7 +49,7 @@ async def run_sandbox(
     must come without their values. Raises `Exhausted` at a limit, `Invalid`, and `Internal`.
     """
     child = await asyncio.create_subprocess_exec(
-        *python_command("-m", "decube.plan_sandbox"),
+        *python_command("-m", "decube.plans.sandbox"),
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.DEVNULL,

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from decube.kube.metadata import LAST_APPLIED_ANNOTATION
+from decube.model.addons import sites
 from decube.plans.types import Apply
 
 if TYPE_CHECKING:
@@ -102,6 +103,8 @@ class SecretMask:
             return ""
         if key in _JSON_KEYS and _is_json_object(content):
             return json.dumps({"digest": self._digest(content)})
+        if key in sites.USERS_KEYS and _is_list_of_users(content):
+            return sites.hash_user(self._digest(content), "masked")
         return self._digest(content)
 
     def _digest(self, content: bytes) -> str:
@@ -113,12 +116,20 @@ def _is_helm_release(config_map: Object) -> bool:
         return config_map["metadata"]["labels"]["owner"] == "helm" and bool(
             config_map["data"]["release"]
         )
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         return False
 
 
 def _is_json_object(content: bytes) -> bool:
     try:
         return isinstance(json.loads(content), dict)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
+        return False
+
+
+def _is_list_of_users(content: bytes) -> bool:
+    """Return whether the diagnosis of an Ingress would accept a value as its password."""
+    try:
+        return bool(sites.parse_users(content.decode()))
+    except ValueError:
         return False

@@ -6,15 +6,15 @@ A sandbox sees the whole cluster, so its report is filtered for its reader. Each
 
 from __future__ import annotations
 
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal
 
 import msgspec
 
 from decube.model.reserved_addresses import ReservedAddressFields
 
-Verdict: TypeAlias = Literal["no-change", "safe", "harm"]
-Severity: TypeAlias = Literal["info", "warning", "harm"]
-Category: TypeAlias = Literal[
+type Verdict = Literal["no-change", "safe", "unknown", "harm"]
+type Severity = Literal["info", "warning", "harm"]
+type Category = Literal[
     "object",  # a change creates, configures or deletes it
     "rejected",  # admission, validation or authorization rejects a change
     "workload",  # the pods of a workload, or a pod without one
@@ -24,9 +24,9 @@ Category: TypeAlias = Literal[
     "quota",
     "node",
     "problem",  # found by the rules of `decube why`
-    "unknown",  # what a sandbox cannot know
+    "unknown",  # what a sandbox cannot know; among the entries, it keeps a plan from being safe
 ]
-PodAction: TypeAlias = Literal["start", "stop", "move", "replace", "preempt", "pending", "lost"]
+type PodAction = Literal["start", "stop", "move", "replace", "preempt", "pending", "lost"]
 
 MACHINES_ADDED_MAX: Final = 1000
 
@@ -47,6 +47,13 @@ class Apply(_Change, frozen=True, kw_only=True, tag="apply"):
 
 class Update(Apply, frozen=True, kw_only=True, tag="update"):
     """The replacement of an object, as by PUT. Unlike an apply, it removes the fields of others."""
+
+
+class HelmApply(Apply, frozen=True, kw_only=True, tag="helm"):
+    """An apply as by `helm upgrade`, of a manifest with the annotations of its release."""
+
+    is_new: bool = False
+    """Whether the last revision lacks the object. Helm then adopts none that others have made."""
 
 
 class Delete(_Change, frozen=True, kw_only=True, tag="delete"):
@@ -102,7 +109,7 @@ class AddMachines(_Change, frozen=True, kw_only=True, tag="add"):
     labels: dict[str, str] = {}
 
 
-Change: TypeAlias = Apply | Update | Delete | Scale | Drain | LoseMachine | AddMachines
+type Change = Apply | Update | HelmApply | Delete | Scale | Drain | LoseMachine | AddMachines
 
 
 class Identity(msgspec.Struct, frozen=True, kw_only=True):
@@ -212,6 +219,8 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     causes: list[Cause] = []
     next_step: str = ""
     """What to do, unless one of `causes` says so."""
+    affected: list[Subject] = []
+    """Some of the other workloads that lose something, each for readers who may see it."""
     pods: list[PodChange] = []
     """The first 100, for readers who may list pods in the subject's namespace."""
     pod_counts: dict[PodAction, int] = {}
@@ -264,4 +273,6 @@ def verdict_of(entries: list[Entry], losses: list[MachineLoss]) -> Verdict:
     found = [*entries, *(entry for loss in losses for entry in loss.entries)]
     if any(entry.severity == "harm" for entry in found):
         return "harm"
+    if any(entry.category == "unknown" for entry in entries):
+        return "unknown"
     return "safe" if entries else "no-change"

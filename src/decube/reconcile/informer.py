@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Compacted
 from decube.kit.tasks import cooperative_batches
@@ -18,13 +18,12 @@ if TYPE_CHECKING:
 LIST_BATCH_SIZE: Final = 25
 """Other tasks run after this many listed objects: all controllers start at the same time."""
 
-V = TypeVar("V")
-EntryChange: TypeAlias = tuple[Entry[V] | None, Entry[V] | None]
+type EntryChange[V] = tuple[Entry[V] | None, Entry[V] | None]
 """The old and the new entry. Old is None for a created or listed object, new for a deleted one."""
 OLD_AND_NEW: Final = attrgetter("before", "after")
 
 
-async def list_and_watch(
+async def list_and_watch[V](
     cache: Cache[V],
     handle: Callable[[Iterable[EntryChange[V]]], None],
     handle_listed: Callable[[Iterable[EntryChange[V]]], None] | None = None,
@@ -51,9 +50,9 @@ async def list_and_watch(
             await cache.run_handler(revision, lambda events: handle(map(OLD_AND_NEW, events)))
 
 
-def _in_key_order(cache: Cache[V]) -> list[Entry[V]]:
+def _in_key_order[V](cache: Cache[V]) -> list[Entry[V]]:
     return sorted(cache.entries(), key=attrgetter("row.key"))
 
 
-def _newest_first(cache: Cache[V]) -> list[Entry[V]]:
+def _newest_first[V](cache: Cache[V]) -> list[Entry[V]]:
     return sorted(cache.entries(), key=attrgetter("row.mod_revision"), reverse=True)

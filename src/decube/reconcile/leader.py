@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Generic
+from typing import TYPE_CHECKING, Final
 
 from decube.kit.clock import Clock, SystemClock
-from decube.objects.cache_storage import Entry, V
+from decube.objects.cache_storage import Entry
 from decube.reconcile.informer import EntryChange, list_and_watch
 from decube.reconcile.loop import RETRIES, ReconcileLoop
 
@@ -29,7 +29,7 @@ _SYSTEM_CLOCK: Final = SystemClock()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class LeaderController(Generic[V]):
+class LeaderController[V]:
     """Reconciles all objects in a watch cache, but only while this server is the leader.
 
     `open_cache` creates a new cache for each term of leadership.

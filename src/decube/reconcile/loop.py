@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 import structlog
 
@@ -31,8 +31,6 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
 
-K = TypeVar("K")
-
 RETRIES = BackoffPolicy(initial_s=0.1, max_s=60.0)
 _SYSTEM_CLOCK = SystemClock()
 _log = structlog.get_logger("decube.reconcile")
@@ -46,7 +44,7 @@ class DeniedWithTimer(Denied):
         self.requeue_after_s = requeue_after_s
 
 
-class ReconcileLoop(Generic[K]):
+class ReconcileLoop[K]:
     """Calls a reconcile function for the keys in a work queue.
 
     The function returns a requeue delay in seconds, or None. If it raises `Closed`, the store is

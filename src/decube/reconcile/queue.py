@@ -10,20 +10,19 @@ import asyncio
 import heapq
 import math
 from collections import OrderedDict
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import require
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
 
-K = TypeVar("K")
 
 _STALE_ENTRIES_MAX: Final = 1_000
 """The heap is compacted when its stale entries outnumber its keys by this much."""
 
 
-class WorkQueue(Generic[K]):
+class WorkQueue[K]:
     """A work queue that hands out each key once its delay has passed. Not thread-safe."""
 
     def __init__(self, clock: Clock) -> None:

@@ -8,7 +8,7 @@ The transactions start together and share the store's sync.
 from __future__ import annotations
 
 from collections import defaultdict
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.kit.errors import DecubeError, Invalid, TooLarge
 from decube.kit.tasks import run_all
@@ -22,16 +22,14 @@ from decube.registry.storage.rows import encode_for_storage
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from decube.kube.kinds import ObjectT, ResourceKind
+    from decube.kube.kinds import ResourceKind
     from decube.kube.metadata import Object
     from decube.registry.service import Registry
 
-_ItemT = TypeVar("_ItemT")
-_ResultT = TypeVar("_ResultT")
 
-WriteError: TypeAlias = StatusError | DecubeError
+type WriteError = StatusError | DecubeError
 """A rejection, or an error of the store, after which the write may have taken effect."""
-WriteOutcome: TypeAlias = CommittedWrite | WriteError
+type WriteOutcome = CommittedWrite | WriteError
 
 BATCH_SIZE_MAX: Final = 127
 """etcd's limit of 128 operations per transaction, minus one that a store wrapper may add."""
@@ -50,15 +48,15 @@ class CreatedReplica(NamedTuple):
     revision: int
 
 
-async def write_each(
-    items: Sequence[_ItemT], write: Callable[[_ItemT], Awaitable[_ResultT]]
-) -> list[_ResultT | WriteError]:
+async def write_each[ItemT, ResultT](
+    items: Sequence[ItemT], write: Callable[[ItemT], Awaitable[ResultT]]
+) -> list[ResultT | WriteError]:
     """Call `write` for each item, many at once, and return what it returned or raised.
 
     After an error of the store, the items that were not started get that error too.
     """
 
-    async def write_one(item: _ItemT) -> _ResultT | WriteError:
+    async def write_one(item: ItemT) -> ResultT | WriteError:
         try:
             return await write(item)
         except (StatusError, DecubeError) as error:
@@ -66,7 +64,7 @@ async def write_each(
 
     if len(items) == 1:  # A task would delay it by an iteration of the event loop.
         return [await write_one(items[0])]
-    outcomes: list[_ResultT | WriteError] = []
+    outcomes: list[ResultT | WriteError] = []
     for start in range(0, len(items), BATCH_SIZE_MAX):
         batch = await run_all(*map(write_one, items[start : start + BATCH_SIZE_MAX]))
         outcomes += batch
@@ -100,7 +98,7 @@ async def create_replicas_from_template(
     return outcomes
 
 
-async def create_default_objects(
+async def create_default_objects[ObjectT = Any](
     registry: Registry, kind: ResourceKind[ObjectT], items: Sequence[ObjectT]
 ) -> None:
     """Create the server's own objects, unless they exist. Raises the first other error."""

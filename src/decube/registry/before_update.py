@@ -7,6 +7,7 @@ import re
 from collections import Counter
 from typing import TYPE_CHECKING
 
+from decube.kube.deleted_volumes import UNDELETER
 from decube.kube.errors import invalid
 from decube.kube.field_errors import FieldError, FieldErrorList
 from decube.kube.local_volumes import MOVER, MOVING
@@ -101,7 +102,8 @@ def _validate_update(attributes: AdmissionAttributes, new: Object, old: Object) 
     elif subresource:
         strategy.validate_subresource_update(new, old, subresource, errors)
     else:
-        is_switch = user is not None and user.name == MOVER and MOVING in annotations_of(old)
+        name = "" if user is None else user.name
+        is_switch = name == UNDELETER or (name == MOVER and MOVING in annotations_of(old))
         strategy.validate_update(new, _with_volume_of(new, old) if is_switch else old, errors)
         if errors and user is None:
             allow_release_of_pod_cidrs(new, old, errors)
@@ -109,7 +111,7 @@ def _validate_update(attributes: AdmissionAttributes, new: Object, old: Object) 
 
 
 def _with_volume_of(new: Object, old: Object) -> Object:
-    """Return the old claim as if it had the new volume, so that a move may switch it."""
+    """Return the old claim as if it had the new volume, so that its user may switch it."""
     name = new.get("spec", {}).get("volumeName")
     return {**old, "spec": {**old["spec"], "volumeName": name}} if name else old
 

@@ -15,6 +15,7 @@ another attempt.
 from __future__ import annotations
 
 from functools import partial
+from itertools import starmap
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -24,7 +25,7 @@ from decube.kit.errors import require
 from decube.kube.errors import StatusError
 from decube.kube.metadata import namespace_of
 from decube.registry.conflicts import ConflictRetrier, FailedAttempt
-from decube.registry.full_store import update_unblocks_deletion
+from decube.registry.full_store import update_unblocks_deletion, update_withdraws_access
 from decube.registry.prepared import CommittedWrite
 from decube.registry.quotas.enforcer import QuotaWrite
 from decube.registry.reservations import (
@@ -172,7 +173,7 @@ class Committer:
         compares: list[Compare] = []
         operations: list[Operation] = []
         reads: list[Operation] = []
-        frees_space, event_lease = True, NO_LEASE
+        event_lease = NO_LEASE
         # An Event expires an hour after its last update. A full store grants no lease.
         if first.operation != "DELETE" and is_event_kind(first.kind):
             event_lease = await self._event_leases.get_or_grant_etcd_lease_if_event(first.kind)
@@ -190,7 +191,6 @@ class Committer:
             compares += extra.compares
             operations += extra.writes
             reads.append(RangeRequest(range=KeyRange(key)))
-            frees_space = frees_space and _frees_space(write, value)
         if (user := first.options.user) is not None and user.method == "run-token":
             record = encode_run_write(user, (write.key for write, _ in encoded))
             operations.append(Put(LAST_RUN_WRITE_KEY, record))
@@ -198,11 +198,13 @@ class Committer:
             compares += await self._namespaces.active_namespace_preconditions(
                 first.kind, first.new["metadata"]
             )
+        is_withdrawal = all(starmap(_withdraws_access, encoded))
         return Txn(
             compares=tuple(compares),
             success=tuple(operations),
             failure=tuple(reads),
-            beyond_quota=frees_space,
+            beyond_quota=is_withdrawal or all(starmap(_frees_space, encoded)),
+            withdraws_access=is_withdrawal,
         )
 
     async def _reservations(self, write: PreparedWrite) -> ExtraTxnOperations:
@@ -279,6 +281,13 @@ def _reject_resource_version_on_create(write: PreparedWrite) -> None:
     if write.new["metadata"].get("resourceVersion", "") not in ("", "0"):
         message = "resourceVersion should not be set on objects to be created"
         raise StatusError("InternalError", message)
+
+
+def _withdraws_access(write: PreparedWrite, value: bytes) -> bool:
+    """Return whether a write only narrows a role or binding, which a full store should accept."""
+    if write.row is None or write.operation == "DELETE" or write.effect != "store":
+        return False
+    return update_withdraws_access(write, len(value) - write.row.value_size)
 
 
 def _frees_space(write: PreparedWrite, value: bytes) -> bool:

@@ -8,7 +8,7 @@ result is cached. That takes a few runs for each version of the CRD that has a m
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, ParamSpec, TypeVar
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -26,9 +26,6 @@ if TYPE_CHECKING:
     from decube.registry.patches.managed.shapes import MergeSchema
     from decube.registry.webhooks.conversion import CustomResourceConverter
 
-P = ParamSpec("P")
-T = TypeVar("T")
-
 
 class _ConversionRequired(Exception):
     def __init__(self, call_webhook: Callable[[], Awaitable[None]]) -> None:
@@ -36,7 +33,7 @@ class _ConversionRequired(Exception):
         self.call_webhook = call_webhook
 
 
-async def offload_with_conversions(
+async def offload_with_conversions[**P, T](
     weight: int, function: Callable[P, T], /, *arguments: P.args, **keywords: P.kwargs
 ) -> T:
     """Like `offload`, for a repeatable function that uses a `ConvertingKindSchema`."""

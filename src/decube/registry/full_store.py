@@ -1,4 +1,4 @@
-"""Keeps deletions working when the store (etcd or embedded) has reached its size quota.
+"""Keeps deletions and the withdrawal of access working when the store has reached its size quota.
 
 A deletion often begins with a put: setting `deletionTimestamp`, or removing a finalizer or an
 owner. The embedded store accepts such puts beyond its quota. A full etcd accepts none, so there an
@@ -9,6 +9,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, cast
 
+import msgspec
+
+from decube.access.authorization.types import ClusterRole, ClusterRoleBinding, Role, RoleBinding
+from decube.access.authorization.withdrawal import only_withdraws
+from decube.kube.deleted_volumes import DELETION
 from decube.kube.errors import StatusError
 from decube.kube.finalizers import FOREGROUND
 from decube.kube.kinds import PERSISTENT_VOLUMES, ResourceKind
@@ -36,6 +41,12 @@ _RELEASING_KINDS: Final = ("jobs.batch", "persistentvolumes")
 """The kinds whose `status` must be updated before a deleted pod or volume can be removed."""
 _SKIPPABLE_FINALIZERS: Final = (FOREGROUND, TRACKING_FINALIZER)
 """Finalizers that only order or count deletions, and protect no data."""
+_ACCESS_TYPES: Final[dict[str, type[Role | ClusterRole | RoleBinding | ClusterRoleBinding]]] = {
+    "roles.rbac.authorization.k8s.io": Role,
+    "clusterroles.rbac.authorization.k8s.io": ClusterRole,
+    "rolebindings.rbac.authorization.k8s.io": RoleBinding,
+    "clusterrolebindings.rbac.authorization.k8s.io": ClusterRoleBinding,
+}
 
 
 def is_store_full_error(error: Exhausted) -> bool:
@@ -49,6 +60,8 @@ def update_unblocks_deletion(write: PreparedWrite, growth_bytes: int) -> bool:
     Such an update is allowed to exceed the store's size quota.
     """
     old, new = (write.old or {})["metadata"], write.new["metadata"]
+    if _update_records_claim_deletion(write):  # It is no larger than the claim that goes.
+        return True
     if growth_bytes > _GROWTH_BYTES_MAX:
         return False
     if subresource := write.options.subresource:
@@ -59,6 +72,34 @@ def update_unblocks_deletion(write: PreparedWrite, growth_bytes: int) -> bool:
     return drops_blocker or _update_deletes_local_pv_data(write)
 
 
+def update_withdraws_access(write: PreparedWrite, growth_bytes: int) -> bool:
+    """Return whether an update only narrows a role or binding. It may exceed the quota too."""
+    access_type = _ACCESS_TYPES.get(write.kind.group_resource)
+    if access_type is None or growth_bytes > _GROWTH_BYTES_MAX:
+        return False
+    try:
+        old, new = (
+            msgspec.convert(_without_server_fields(item), access_type)
+            for item in (write.old or {}, write.new)
+        )
+    except msgspec.ValidationError:
+        return False
+    return only_withdraws(old, new)
+
+
+def _without_server_fields(item: Object) -> Object:
+    metadata = item.get("metadata", {})
+    kept = {name: metadata[name] for name in ("name", "namespace", "labels") if metadata.get(name)}
+    return {**item, "metadata": kept}
+
+
+def _update_records_claim_deletion(write: PreparedWrite) -> bool:
+    if write.kind is not PERSISTENT_VOLUMES or write.options.user is not None:
+        return False
+    old, new = (annotations_of(item).get(DELETION) for item in (write.old or write.new, write.new))
+    return new not in (None, old)
+
+
 def _update_deletes_local_pv_data(write: PreparedWrite) -> bool:
     """Return whether a PV update asks its node to delete the local data, or reports that done."""
     old = cast("PersistentVolume", write.old or {})
@@ -66,7 +107,7 @@ def _update_deletes_local_pv_data(write: PreparedWrite) -> bool:
     if write.kind is not PERSISTENT_VOLUMES or not is_local_path_volume(old):
         return False
     if write.options.user is None:
-        return DELETED_CLAIM in annotations_of(new)
+        return not annotations_of(new).keys().isdisjoint((DELETED_CLAIM, DELETION))
     return is_local_pv_data_deletion_requested(old) and volume_directory_state(
         new
     ) != volume_directory_state(old)

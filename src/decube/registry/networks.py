@@ -22,7 +22,9 @@ from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks, des
 from decube.model.free_networks import CANDIDATES, choose_free_networks
 from decube.model.reserved_keys import NAMESPACES_PREFIX
 from decube.store.pages import read_all
-from decube.store.types import KeyRange, Put, RangeRequest, Txn, is_absent
+from decube.store.row_format import RowFormat
+from decube.store.table import RowDamaged, Table
+from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Collection, Mapping
@@ -31,6 +33,11 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 NETWORKS_KEY: Final = b"/decube/kubernetes/networks"
+_FORMAT: Final = RowFormat[ClusterNetworks](
+    lambda networks: json.dumps(networks.to_fields()).encode(),
+    lambda stored: ClusterNetworks.from_fields(json.loads(stored)),
+)
+NETWORKS: Final = Table(NETWORKS_KEY, _FORMAT, "the cluster's networks").row()
 _ALL_NODES: Final = KeyRange.prefix(NODES.key_prefix.encode())
 _ALL_SERVICES: Final = KeyRange.prefix(SERVICES.key_prefix.encode())
 _API_SERVICE: Final = KeyRange(SERVICES.key("default", "kubernetes"))
@@ -74,7 +81,7 @@ async def load_or_initialize_cluster_networks(
         recorded = await _infer_networks_from_ips_in_use(store, configured, damage)
         if not is_standby:
             with suppress(Exhausted):
-                await store.txn(Txn(success=(_operation_to_put_cluster_networks(recorded),)))
+                await NETWORKS.overwrite(store, recorded)
         message = f"{damage.message}; this server has replaced it by {', '.join(recorded)}"
         _log.error(message)
         report_repair(f"{message}: check these values, then restart the server")
@@ -96,17 +103,15 @@ async def read_cluster_networks(store: Store, *, is_local: bool = False) -> Clus
         range=KeyRange.prefix(NAMESPACES_PREFIX), count_only=True, serializable=is_local
     )
     has_run = (await store.range(namespaces)).count > 0
-    record = RangeRequest(range=KeyRange(NETWORKS_KEY), serializable=is_local)
-    rows = (await store.range(record)).kvs
-    if not rows:
-        return DEFAULT_NETWORKS if has_run else None
     try:
-        return ClusterNetworks.from_fields(json.loads(rows[0].value))
-    except ValueError as error:
+        recorded = await NETWORKS.get(store, serializable=is_local)
+    except RowDamaged as error:
         raise _CorruptClusterNetworks(
-            f"the record of the cluster's networks, {NETWORKS_KEY.decode()}, is damaged: {error}",
+            f"the record of the cluster's networks, {NETWORKS_KEY.decode()}, is damaged: "
+            f"{error.reason}",
             hint="restart the primary, whose settings then replace it",
         ) from error
+    return recorded or (DEFAULT_NETWORKS if has_run else None)
 
 
 async def read_cluster_networks_from_replica(store: Store) -> ClusterNetworks | None:
@@ -116,7 +121,7 @@ async def read_cluster_networks_from_replica(store: Store) -> ClusterNetworks | 
     """
     try:
         return await read_cluster_networks(store, is_local=True)
-    except (NotLeader, Unavailable):  # Without a copy, the read goes to the primary.
+    except NotLeader, Unavailable:  # Without a copy, the read goes to the primary.
         return None
 
 
@@ -126,8 +131,7 @@ async def store_cluster_networks_if_absent(
     """Store the cluster's pod and service networks unless already set. Return the stored ones."""
     if recorded := await read_cluster_networks(store):
         return recorded
-    put = _operation_to_put_cluster_networks(networks)
-    await store.txn(Txn(compares=(is_absent(NETWORKS_KEY),), success=(put,)))
+    await NETWORKS.create(store, networks)
     return await read_cluster_networks(store) or networks
 
 
@@ -179,14 +183,10 @@ async def _read_ip_addresses_in_use(
             texts = list(map(str, value if isinstance(value, list) else [value]))
             firsts = (first_of_family(texts, family) for family in IP_FAMILIES)
             addresses = [ip_interface(text) for text in firsts if text]
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             continue  # An unreadable row proves nothing.
         for address in addresses:
             yield address
-
-
-def _operation_to_put_cluster_networks(networks: ClusterNetworks) -> Put:
-    return Put(NETWORKS_KEY, json.dumps(networks.to_fields()).encode())
 
 
 def require_matching_network_settings(

@@ -26,7 +26,6 @@ from __future__ import annotations
 import uuid
 from contextlib import suppress
 from functools import partial
-from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final, cast
 
 import msgspec
@@ -45,6 +44,15 @@ from decube.kube.networks import (
     needs_health_check_node_port,
 )
 from decube.registry.cluster_ip_ranges import ClusterIpRanges
+from decube.registry.reservation_keys import (
+    KEY_PREFIX,
+    canonical_ip,
+    cluster_ips_and_node_ports_in_spec,
+    cluster_ips_of_reservations,
+    ip_or_port_reservation_key,
+    pod_cidr_reservation_keys,
+    reserved_ip_or_port_from_key,
+)
 from decube.registry.storage.rows import encode_for_storage, read_row
 from decube.registry.storage.transactions import NO_EXTRA_OPERATIONS, ExtraTxnOperations
 from decube.store import pages
@@ -60,8 +68,7 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 RESERVING_KINDS: Final = (NODES, SERVICES)
-_KEY_PREFIX: Final = "/decube/kubernetes/reserved/"
-TEAMS_VERSION_KEY: Final = f"{_KEY_PREFIX}teams".encode()
+TEAMS_VERSION_KEY: Final = f"{KEY_PREFIX}teams".encode()
 """Written with each change of a team, so that a claim of a host name can require that none came."""
 _RESERVATIONS_MAX: Final = 118
 """The most reservations that one write can change: etcd allows 128 operations in a transaction."""
@@ -113,9 +120,9 @@ class AddressAllocator:
         taken = await _find_collisions(store, new_allocator, is_new=is_new) if read_taken else set()
         allocator = new_allocator(taken)
         allocator.allocate(is_new=is_new)
-        changed = held ^ _cluster_ips_and_node_ports_in_spec(allocator.service)
+        changed = held ^ cluster_ips_and_node_ports_in_spec(allocator.service)
         _reject_too_many_node_ports(len(changed))
-        addresses = _cluster_ips_of_reservations(sorted(allocator.reserved))
+        addresses = cluster_ips_of_reservations(sorted(allocator.reserved))
         conditions = ExtraTxnOperations(ranges.service_cidr_preconditions(addresses))
         return cast("Object", allocator.service), conditions
 
@@ -134,12 +141,12 @@ async def plan_ip_and_port_reservations(
         return _operations_to_reserve_pod_cidrs(cast("Node", item), cast("Node | None", old_item))
     service, old = cast("Service", item), cast("Service | None", old_item)
     held = await _ips_and_ports_allocated_to_service(store, old) if old else set()
-    needed = _cluster_ips_and_node_ports_in_spec(service)
+    needed = cluster_ips_and_node_ports_in_spec(service)
     added, removed = sorted(needed - held), sorted(held - needed)
     holder = "/".join(key_of(service)).encode()
-    addresses = _cluster_ips_of_reservations(added)
+    addresses = cluster_ips_of_reservations(added)
     puts = (
-        *(Put(_ip_or_port_reservation_key(name), holder) for name in added),
+        *(Put(ip_or_port_reservation_key(name), holder) for name in added),
         *(_operation_to_create_ip_address(address, service) for address in addresses),
     )
     compares = tuple(is_absent(put.key) for put in puts)
@@ -180,8 +187,8 @@ async def _read_taken_ips_and_ports(store: Store, names: list[str]) -> set[str]:
         key: name
         for name in names
         for key in (
-            _ip_or_port_reservation_key(name),
-            *map(_ip_address_storage_key, _cluster_ips_of_reservations([name])),
+            ip_or_port_reservation_key(name),
+            *map(_ip_address_storage_key, cluster_ips_of_reservations([name])),
         )
     }
     requests = [RangeRequest(range=KeyRange(key), keys_only=True) for key in names_by_key]
@@ -191,7 +198,7 @@ async def _read_taken_ips_and_ports(store: Store, names: list[str]) -> set[str]:
 
 def _newly_requested_cluster_ips(service: Service, held: set[str]) -> list[str]:
     """Return the cluster IPs in a Service's spec that are not yet reserved for it."""
-    return _cluster_ips_of_reservations(sorted(_cluster_ips_and_node_ports_in_spec(service) - held))
+    return cluster_ips_of_reservations(sorted(cluster_ips_and_node_ports_in_spec(service) - held))
 
 
 def _reject_too_many_node_ports(count: int) -> None:
@@ -206,7 +213,7 @@ async def plan_ip_and_port_release(
 ) -> ExtraTxnOperations:
     """Return the writes that free the IPs, ports or pod CIDR of a deleted Service or node."""
     if kind is NODES:
-        keys = _pod_cidr_reservation_keys(cast("Node", item))
+        keys = pod_cidr_reservation_keys(cast("Node", item))
         return ExtraTxnOperations((), tuple(Delete(KeyRange(key)) for key in keys))
     names = sorted(await _ips_and_ports_allocated_to_service(store, cast("Service", item)))
     return ExtraTxnOperations((), _operations_to_delete_reservations(names))
@@ -227,13 +234,13 @@ async def _ips_and_ports_allocated_to_service(store: Store, service: Service) ->
     if spec.get("type") == "ExternalName" and names_node_ports:
         # Earlier releases kept these reserved if the Service had another type before.
         return set(await _read_ips_and_ports_allocated_to(store, key_of(service)))
-    return _cluster_ips_and_node_ports_in_spec(service)
+    return cluster_ips_and_node_ports_in_spec(service)
 
 
 async def _read_ips_and_ports_allocated_to(store: Store, key: ObjectKey) -> list[str]:
     holder = "/".join(filter(None, key)).encode()
-    result = await store.range(RangeRequest(range=KeyRange.prefix(_KEY_PREFIX.encode())))
-    names = [_reserved_ip_or_port_from_key(row.key) for row in result.kvs if row.value == holder]
+    result = await store.range(RangeRequest(range=KeyRange.prefix(KEY_PREFIX.encode())))
+    names = [reserved_ip_or_port_from_key(row.key) for row in result.kvs if row.value == holder]
     return names[:_RESERVATIONS_MAX]
 
 
@@ -244,7 +251,7 @@ async def find_leaked_ip_and_port_allocations(
 
     Objects whose storage keys are in `deleted` count as gone.
     """
-    prefix = KeyRange.prefix(_KEY_PREFIX.encode())
+    prefix = KeyRange.prefix(KEY_PREFIX.encode())
     orphans = {row.key: row async for row in pages.read_all(store, prefix)}
     orphans.pop(TEAMS_VERSION_KEY, None)
     holders: set[bytes] = set()
@@ -259,7 +266,7 @@ async def find_leaked_ip_and_port_allocations(
     for key, row in orphans.items():
         if row.value in holders:
             continue
-        addresses = _cluster_ips_of_reservations([_reserved_ip_or_port_from_key(key)])
+        addresses = cluster_ips_of_reservations([reserved_ip_or_port_from_key(key)])
         rows: list[KeyValue] = []
         for related in (*map(_ip_address_storage_key, addresses), key):
             rows += (await store.range(RangeRequest(range=KeyRange(related)))).kvs
@@ -273,84 +280,38 @@ def _allocation_keys_of_service_or_node(kind: ResourceKind, row: KeyValue) -> li
     try:
         item = msgspec.json.decode(row.value)
         if kind is NODES:
-            return _pod_cidr_reservation_keys(item)
-        return list(map(_ip_or_port_reservation_key, _cluster_ips_and_node_ports_in_spec(item)))
-    except (ValueError, LookupError, TypeError, AttributeError, msgspec.DecodeError):
+            return pod_cidr_reservation_keys(item)
+        return list(map(ip_or_port_reservation_key, cluster_ips_and_node_ports_in_spec(item)))
+    except ValueError, LookupError, TypeError, AttributeError, msgspec.DecodeError:
         return []
-
-
-def _reserved_ip_or_port_from_key(key: bytes) -> str:
-    return key.decode(errors="replace").removeprefix(_KEY_PREFIX)
 
 
 def _operations_to_reserve_pod_cidrs(node: Node, old: Node | None) -> ExtraTxnOperations:
     """Return the operations that reserve a node's newly assigned `spec.podCIDRs`."""
     if old is not None and old.get("spec", {}).get("podCIDR"):
         return NO_EXTRA_OPERATIONS
-    keys = _pod_cidr_reservation_keys(node)
+    keys = pod_cidr_reservation_keys(node)
     return ExtraTxnOperations(
         tuple(is_absent(key) for key in keys),
         tuple(Put(key, name_of(node).encode()) for key in keys),
     )
 
 
-def _pod_cidr_reservation_keys(node: Node) -> list[bytes]:
-    return [
-        _ip_or_port_reservation_key(f"pod-ranges/{_canonical_ip(cidr.partition('/')[0])}")
-        for cidr in node.get("spec", {}).get("podCIDRs", ())
-    ]
-
-
-def _canonical_ip(address: str) -> str:
-    """Return the canonical form of an IP address, since IPv6 has many equivalent forms."""
-    return str(ip_address(address)) if ":" in address else address
-
-
 def _operations_to_delete_reservations(names: list[str]) -> tuple[Operation, ...]:
     keys = (
-        *map(_ip_or_port_reservation_key, names),
-        *map(_ip_address_storage_key, _cluster_ips_of_reservations(names)),
+        *map(ip_or_port_reservation_key, names),
+        *map(_ip_address_storage_key, cluster_ips_of_reservations(names)),
     )
     return tuple(Delete(KeyRange(key)) for key in keys)
 
 
-def _cluster_ips_of_reservations(names: list[str]) -> list[str]:
-    """Return the cluster IPs among reservations such as `cluster-ips/IP` and `node-ports/PORT`."""
-    prefix = f"{CLUSTER_IPS}/"
-    return [name.removeprefix(prefix) for name in names if name.startswith(prefix)]
-
-
-def _ip_or_port_reservation_key(name: str) -> bytes:
-    return f"{_KEY_PREFIX}{name}".encode()
-
-
 async def _read_reserved_ips_and_ports(store: Store) -> set[str]:
     """Read all reserved cluster IPs, node ports and pod CIDRs, including IPAddress objects."""
-    everything = RangeRequest(range=KeyRange.prefix(_KEY_PREFIX.encode()), keys_only=True)
+    everything = RangeRequest(range=KeyRange.prefix(KEY_PREFIX.encode()), keys_only=True)
     result = await store.range(everything)
-    names = {_reserved_ip_or_port_from_key(row.key) for row in result.kvs}
+    names = {reserved_ip_or_port_from_key(row.key) for row in result.kvs}
     return names | {
         f"{CLUSTER_IPS}/{address}" for address in await _read_ip_address_object_names(store)
-    }
-
-
-def _cluster_ips_and_node_ports_in_spec(service: Service) -> set[str]:
-    """Return a Service's cluster IPs and node ports, as `cluster-ips/IP` and `node-ports/PORT`."""
-    spec = service["spec"]
-    if spec.get("type") == "ExternalName":
-        return set()  # It may name node ports, but they are not reserved for it.
-    ports = [port.get("nodePort") for port in spec.get("ports", ())]
-    return {
-        *(
-            f"{CLUSTER_IPS}/{_canonical_ip(address)}"
-            for address in spec.get("clusterIPs", ())
-            if address != "None"
-        ),
-        *(
-            NODE_PORTS.allocation_key(port)
-            for port in (*ports, spec.get("healthCheckNodePort"))
-            if port
-        ),
     }
 
 
@@ -406,7 +367,7 @@ class _ServiceIpAndPortAllocator:
                 message = f'failed to allocate a serviceIP for Service "{name}": range is full'
                 addresses.append(self._reserve_free_ip_or_port(pools, message))
                 continue
-            address = _canonical_ip(addresses[index])
+            address = canonical_ip(addresses[index])
             pool = next((pool for pool in pools if pool.contains(address)), pools[0])
             if problem := self._reserve_requested_ip_or_port(pool, address):
                 message = f"failed to allocate IP {addresses[index]}: {problem}"

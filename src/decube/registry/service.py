@@ -6,30 +6,33 @@ the same two stages itself, mostly through `batches.py`.
 
 from __future__ import annotations
 
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgspec
 
 from decube.access.guard import OpenGuard
+from decube.kit.errors import DecubeError
 from decube.kit.offload import offload
 from decube.kube.errors import StatusError, forbidden
 from decube.kube.kinds import (
     NAMESPACES,
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
     PODS,
     PRIORITY_CLASSES,
     RESOURCE_QUOTAS,
-    ObjectT,
     built_in_kinds,
 )
-from decube.kube.metadata import is_terminating
+from decube.kube.metadata import CONTROLLER_FIELD_MANAGER, is_terminating
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 from decube.model.timestamps import rfc3339
 from decube.registry.admission.attributes import AdmissionAttributes
 from decube.registry.admission.chain import AdmissionChain
 from decube.registry.admission.plugins.node_restriction import admit_node_restriction
 from decube.registry.binding import new_binding_update
+from decube.registry.claim_deletions import read_claim_deletion, with_claim_deletion
 from decube.registry.commit import Committer
 from decube.registry.conflicts import RETRIES_EXHAUSTED_REASONS
 from decube.registry.cpu_cost import estimate_validation_cpu_cost
@@ -45,7 +48,6 @@ from decube.registry.storage.rows import (
     read_possibly_unreadable_object,
     read_stored_object,
     with_defaults_of_reads,
-    with_update_timestamp,
 )
 from decube.registry.storage.stored_versions import kind_as_stored
 from decube.registry.storage.transactions import NamespaceLifecycle
@@ -61,7 +63,7 @@ if TYPE_CHECKING:
     from decube.access.guard import Guard
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
-    from decube.kube.api import Binding
+    from decube.kube.api import Binding, PersistentVolumeClaim
     from decube.kube.kinds import ResourceKind
     from decube.kube.metadata import Object, ObjectKey
     from decube.registry.admission.plugin_names import DisabledPlugins
@@ -153,7 +155,9 @@ class Registry:
         """Return the store's current revision, which includes all acknowledged writes."""
         return await read_current_revision(self._store)
 
-    async def get(self, kind: ResourceKind[ObjectT], namespace: str, name: str) -> ObjectT:
+    async def get[ObjectT = Any](
+        self, kind: ResourceKind[ObjectT], namespace: str, name: str
+    ) -> ObjectT:
         """Read an object from the store, not from a cache. Raises `StatusError`."""
         row = await read_stored_object(
             store_with_version_conversion(self._store, kind, self.converter), kind, namespace, name
@@ -169,7 +173,7 @@ class Registry:
             return kind
         return kind_as_stored(kind, await read_possibly_unreadable_object(self._store, kind, *key))
 
-    async def create(
+    async def create[ObjectT = Any](
         self, kind: ResourceKind[ObjectT], item: ObjectT | Object, options: WriteOptions
     ) -> ObjectT:
         """Create an object whose `metadata.namespace` is set. Raises `StatusError`."""
@@ -177,7 +181,7 @@ class Registry:
         (committed,) = await self.commit([write])
         return cast("ObjectT", _response(committed))
 
-    async def update(
+    async def update[ObjectT = Any](
         self,
         kind: ResourceKind[ObjectT],
         key: ObjectKey,
@@ -205,7 +209,7 @@ class Registry:
             committed = await _write_current_version(update_row, cached, read)
         return cast("ObjectT", _response(committed))
 
-    async def delete(
+    async def delete[ObjectT = Any](
         self,
         kind: ResourceKind[ObjectT],
         namespace: str,
@@ -270,9 +274,22 @@ class Registry:
             delete_row = partial(self._deleter.delete, request)
             committed = await _write_current_version(delete_row, cached, read)
         client.stored_json = committed.stored_json if committed.revision else b""
+        if kind is PERSISTENT_VOLUME_CLAIMS and committed.revision:
+            await self.record_claim_deletion(cast("PersistentVolumeClaim", committed.obj))
         return cast("ObjectT", committed.obj), committed.is_gone
 
-    def prepare_create(
+    async def record_claim_deletion(self, claim: PersistentVolumeClaim) -> None:
+        """Record that a claim has given up its local volume. After a failure, the files stay."""
+        with suppress(StatusError, DecubeError):
+            if self._listers and (deletion := await read_claim_deletion(self._listers, claim)):
+                await self.update(
+                    PERSISTENT_VOLUMES,
+                    ("", claim["spec"]["volumeName"]),
+                    partial(with_claim_deletion, deletion=deletion),
+                    WriteOptions(manager=CONTROLLER_FIELD_MANAGER),
+                )
+
+    def prepare_create[ObjectT = Any](
         self, kind: ResourceKind[ObjectT], item: ObjectT | Object, options: WriteOptions
     ) -> Awaitable[PreparedWrite]:
         """Decode, default, admit and validate a new object. Raises `StatusError`."""
@@ -282,7 +299,7 @@ class Registry:
         """Copy an uncommitted create, with a new generated name and uid but the same admission."""
         return self._creator.prepare_replica(template)
 
-    def prepare_update(
+    def prepare_update[ObjectT = Any](
         self,
         kind: ResourceKind[ObjectT],
         row: KeyValue,
@@ -406,6 +423,4 @@ def _response(committed: CommittedWrite) -> Object:
     write, item = committed.write, committed.obj
     if committed.revision:
         write.options.stored_json = committed.stored_json
-    elif write.row is not None:
-        item = with_update_timestamp(write.kind, item, write.row.value)
     return with_defaults_of_reads(write.kind, item)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 import structlog
@@ -61,8 +61,6 @@ WATCHED_KINDS: Final[tuple[ResourceKind, ...]] = (
 _POD_DECODER: Final = msgspec.json.Decoder(structs.Pod)
 _NODE_DECODER: Final = msgspec.json.Decoder(structs.Node)
 _BINDING_IN_FLIGHT: Final = 0
-KeyT = TypeVar("KeyT")
-StructT = TypeVar("StructT")
 _log = structlog.get_logger("decube.scheduler")
 
 
@@ -245,12 +243,12 @@ class SchedulerEventHandler:
             _update_cached_object(storage.classes, name, row, structs.StorageClass)
 
 
-def _decode(row: KeyValue | None, struct: type[StructT]) -> StructT | None:
+def _decode[StructT](row: KeyValue | None, struct: type[StructT]) -> StructT | None:
     """Decode a watch event's object. Return None if it was deleted."""
     return msgspec.json.decode(row.value, type=struct) if row and row.value else None
 
 
-def _update_cached_object(
+def _update_cached_object[KeyT, StructT](
     objects: dict[KeyT, StructT], key: KeyT, row: KeyValue | None, struct: type[StructT]
 ) -> None:
     """Decode a watch event's object into the dict `objects`, or remove it there if deleted."""

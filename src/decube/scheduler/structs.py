@@ -306,6 +306,7 @@ class PersistentVolumeClaimSpec(_PartialObjectBase, frozen=True):
     volume_attributes_class_name: str = ""
     volume_mode: str = "Filesystem"
     selector: LabelSelector | None = None
+    data_source: _PartialObjectBase | None = None
     access_modes: tuple[str, ...] = ()
     resources: ResourceRequirements = ResourceRequirements()
 

@@ -8,7 +8,7 @@ because their messages take time and memory.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from decube.access.users import ANONYMOUS, User
 
@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
 
     from decube.access.permissions import Attributes, Permission
+    from decube.serving.operation_source import OperationSource
     from decube.serving.problem_source import AnyProblemSource
     from decube.serving.rest.routing import RestRoutes, RestStreams
 
@@ -25,6 +26,20 @@ if TYPE_CHECKING:
     Stream = Callable[[Any, "Caller"], AsyncIterator[Any]]
     Locate = Callable[[Any, User, Attributes], Awaitable[Attributes]]
     FindToken = Callable[[str, str], Awaitable[str]]
+
+CLUSTER_ROUTES_PREFIX: Final = "/decube/v1/"
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterRoutes:
+    """Routes below `/decube/v1/`, which the API server serves through every way of connecting.
+
+    `segments` are what follows that prefix in their paths, such as `backups`. The first request for
+    one calls `load`, which imports the part's `rest.py` and returns the object with the handlers.
+    """
+
+    segments: tuple[str, ...]
+    load: Callable[[], object]
 
 
 @dataclass(slots=True)
@@ -93,6 +108,10 @@ class Part:
         """Return the REST routes. Called once, before the server listens."""
         return None
 
+    def cluster_routes(self) -> Sequence[ClusterRoutes]:
+        """Return the routes below `/decube/v1/`. Called once, if the orchestrator is enabled."""
+        return ()
+
     def grpc_methods(self) -> Mapping[str, GrpcCall]:
         """Return the gRPC methods by name, such as `CreatePod`, or `Jobs/Get` in another service.
 
@@ -111,6 +130,10 @@ class Part:
 
     def problem_sources(self) -> Sequence[AnyProblemSource]:
         """Return what this feature contributes to `GET /api/v1/problems`."""
+        return ()
+
+    def operation_sources(self) -> Sequence[OperationSource]:
+        """Return the long operations that users can list, await and cancel."""
         return ()
 
     async def wait_until_ready(self) -> None:

@@ -21,7 +21,8 @@ class ProblemSource:
     It is called at most once in `interval_s`, and only while somebody asks. A user needs
     `permission` to see the result, and must pass `admits` while access control is off. If it
     `is_namespaced`, that permission in a namespace shows the problems of that namespace. If
-    it `needs_roles`, the permission counts also while access control is off.
+    it `needs_roles`, the permission counts also while access control is off. `resources` are
+    those of Kubernetes, like `deployments.apps`, whose objects it can name.
 
     Alerts evaluate a source on the leader, or on every server if it `is_local`. A source that can
     forget a problem, as in a restart, confirms with `is_over` that a missing one has ended.
@@ -35,6 +36,7 @@ class ProblemSource:
     is_namespaced: bool = False
     needs_roles: bool = False
     is_local: bool = False
+    resources: tuple[str, ...] = ()
     is_over: Callable[[Problem], Awaitable[bool]] | None = None
 
 

@@ -1,8 +1,7 @@
 """Tracks the progress and results of this server's snapshot operations, in memory.
 
 An activity is the creation, verification or restore of one snapshot, with its progress and result.
-The last `ENDED_MAX` results are kept, so that the API can report why an activity failed. Anonymous
-clients have as many of their own, and their activities are in nobody else's way.
+The last `ENDED_MAX` results are kept, so that the API can report why an activity failed.
 """
 
 from __future__ import annotations
@@ -20,6 +19,8 @@ from decube.snapshots.types import SnapshotProgress, SnapshotView
 from decube.store.types import CancelledTooLate
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from datetime import datetime
     from types import TracebackType
 
     from decube.kit.clock import Clock
@@ -45,7 +46,7 @@ class Activity:
     clock: Clock
     name: str = ""
     kind: Kind = "manual"
-    anonymous: bool = False
+    user: str = ""
     metadata: dict[str, str] = field(default_factory=dict)
     created_at: str = ""
     bytes_total: int = 0
@@ -56,9 +57,12 @@ class Activity:
     error: str = ""
     error_code: str = ""
     failed_at: str = ""
+    ended_at: datetime | None = None
+    cancelled_by: str = ""
 
     def __post_init__(self) -> None:
         self._started_s = self.clock.monotonic_s()
+        self.started_at = self.clock.now()
 
     def advance(self, bytes_done: int, chunks_done: int) -> None:
         """Record how far the snapshot operation has progressed."""
@@ -79,22 +83,20 @@ class Activity:
         if error is not None and not isinstance(error, CancelledTooLate):
             self.fail(error)
         elif self.outcome == "running":
-            self.outcome = "completed"
+            self.outcome, self.ended_at = "completed", self.clock.now()
 
     def fail(self, error: BaseException) -> None:
         """Record that the snapshot operation failed, and why."""
-        self.outcome, self.failed_at = "failed", rfc3339_micro(self.clock.now())
+        self.outcome, self.ended_at = "failed", self.clock.now()
+        self.failed_at = rfc3339_micro(self.ended_at)
         if isinstance(error, DecubeError):
             self.error, self.error_code = error.message, error.code
+        elif isinstance(error, asyncio.CancelledError) and self.cancelled_by:
+            self.error, self.error_code = f"{self.cancelled_by} has cancelled it", Conflict.code
         elif isinstance(error, asyncio.CancelledError):
             self.error, self.error_code = "the server stopped", Closed.code
         else:
             self.error, self.error_code = f"an internal error: {error!r}", Internal.code
-
-    @property
-    def holds_status(self) -> bool:
-        """Whether a client may be polling this operation, so an anonymous one must not hide it."""
-        return self.outcome == "running" and not self.anonymous
 
     @property
     def elapsed_s(self) -> float:
@@ -138,7 +140,6 @@ class Activity:
             kind=self.kind,
             progress=self.percent,
             error=self.error,
-            anonymous=self.anonymous or UNSET,
         )
 
 
@@ -148,13 +149,12 @@ class Activities:
     def __init__(self) -> None:
         self._all: list[Activity] = []
 
+    def __iter__(self) -> Iterator[Activity]:
+        return iter(self._all)
+
     def add(self, activity: Activity) -> Activity:
         """Track a new snapshot operation, and forget the oldest finished ones."""
-        finished = [
-            earlier
-            for earlier in self._all
-            if earlier.outcome != "running" and earlier.anonymous == activity.anonymous
-        ]
+        finished = [earlier for earlier in self._all if earlier.outcome != "running"]
         for oldest in finished[: max(0, len(finished) - ENDED_MAX + 1)]:
             self._all.remove(oldest)
         self._all.append(activity)
@@ -168,23 +168,18 @@ class Activities:
             if activity.outcome == "running" and activity.phase in phases
         ]
 
-    def reject_while(self, phase: Phase, *, anonymous: bool = False) -> None:
-        """Raise `Conflict`, with the snapshot's id, if an operation is running in this phase.
-
-        That of an anonymous client only counts for another `anonymous` one.
-        """
+    def reject_while(self, phase: Phase) -> None:
+        """Raise `Conflict`, with the snapshot's id, if an operation is running in this phase."""
         for activity in self.running(phase):
-            if anonymous or not activity.anonymous:
-                raise Conflict(
-                    f"{phase} snapshot {activity.id} is in progress: try again when it has ended",
-                    id=activity.id,
-                )
+            raise Conflict(
+                f"{phase} snapshot {activity.id} is in progress: try again when it has ended",
+                id=activity.id,
+            )
 
     def reject_while_in_use(self, snapshot_id: str) -> None:
         """Raise `Conflict` if a snapshot must not be deleted now."""
         for activity in self.running("creating", "verifying", "restoring"):
-            may_fail = activity.anonymous and activity.phase == "verifying"
-            if activity.id == snapshot_id and not may_fail:
+            if activity.id == snapshot_id:
                 raise Conflict(
                     f"snapshot {snapshot_id} is in use ({activity.phase}): try again later"
                 )
@@ -192,7 +187,7 @@ class Activities:
     def newest(self, snapshot_id: str) -> Activity | None:
         """Return the running operation on a snapshot, or else its last one."""
         matches = [activity for activity in self._all if activity.id == snapshot_id]
-        matches.sort(key=lambda activity: (activity.outcome == "running", activity.holds_status))
+        matches.sort(key=lambda activity: activity.outcome == "running")
         return matches[-1] if matches else None
 
     def unfinished_creations(self) -> list[Activity]:
@@ -261,9 +256,8 @@ def view_of(manifest: Manifest, damage: str = "") -> SnapshotView:
         format_version=manifest.format_version,
         tool_version=manifest.tool_version,
         cluster_id=manifest.cluster_id,
-        secret_id=(manifest.keyring.secret_id if manifest.keyring else "") or UNSET,
+        secret_id=manifest.secret_id or UNSET,
         error=damage,
-        anonymous=manifest.anonymous or UNSET,
         progress=_COMPLETE,
     )
 

@@ -6,37 +6,33 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
 from decube.archives.chunks import ChunkFormat
+from decube.config.sections.snapshot import SnapshotEncryptionSettings
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.ids import Ids, RandomIds
-from decube.snapshots.anonymous import AnonymousLimits
 from decube.snapshots.metrics import SnapshotMetrics
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
     from contextlib import AbstractAsyncContextManager
 
-    from decube.access.users import User
     from decube.archives.location.distributed import Peers
     from decube.keyring.snapshots import SnapshotKeys
     from decube.model.recovery import Consequence
+    from decube.snapshots.cluster_location import ClusterLocation
     from decube.snapshots.locations import SnapshotIndex
+    from decube.snapshots.owner import SnapshotOwner
+    from decube.snapshots.ownership import Ownership
     from decube.store.dumps import DumpPiece
     from decube.store.protocol import StoreDump
     from decube.store.types import Revision, StoreStatus
 
     CheckRole = Callable[[], None]
-    LimitsUser = Callable[[User], Awaitable[bool]]
-    Rewrite = Callable[[AsyncIterator[bytes]], AsyncGenerator[bytes, None]]
+    Rewrite = Callable[[AsyncIterator[bytes]], AsyncGenerator[bytes]]
     Restore = Callable[[AsyncIterator[DumpPiece]], Awaitable[Revision]]
 
 
 def allow_restore() -> None:
     """Allow every restore: the default check for a server without replication."""
-
-
-async def limit_nobody(_user: User) -> bool:
-    """Treat no client as anonymous: the default for a server without guarded mode."""
-    return False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,7 +66,8 @@ class ServerRole:
     `restore` replaces the store's data, and is None if the store cannot do that. `check_role`
     raises `NotLeader` if another server must restore. `keys` is None for a store without a server.
     `peers` are the directories of other servers, whose snapshots this one serves too.
-    `limits` says whether the limits of anonymous clients apply to a user.
+    `location` and `ownership` are those that the server's other parts use too.
+    `starts_early` says whether a store without a snapshot gets one without waiting for an interval.
     """
 
     restore: Restore | None = None
@@ -79,7 +76,9 @@ class ServerRole:
     is_leader: Callable[[], bool] = lambda: True
     keys: SnapshotKeys | None = None
     peers: Peers | None = None
-    limits: LimitsUser = limit_nobody
+    location: ClusterLocation | None = None
+    ownership: Ownership | None = None
+    starts_early: Callable[[], bool] = lambda: False
 
 
 class DumpSource(Protocol):
@@ -104,6 +103,7 @@ class SnapshotDependencies:
     check_role: CheckRole = allow_restore
     keys: SnapshotKeys | None = None
     recovery: Recovery | None = None
+    owner: SnapshotOwner | None = None
     metrics: SnapshotMetrics = field(default_factory=SnapshotMetrics)
     clock: Clock = field(default_factory=SystemClock)
     ids: Ids = field(default_factory=RandomIds)
@@ -111,9 +111,12 @@ class SnapshotDependencies:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SnapshotOptions:
-    """How snapshots are stored and read. Each use reads `identity_file` again."""
+    """How snapshots are stored and read. Each use reads `identity_file` again.
+
+    `encryption` says when the cluster secret encrypts a snapshot whose `form` has no recipients.
+    """
 
     form: ChunkFormat = field(default_factory=ChunkFormat)
     identity_file: str = ""
+    encryption: SnapshotEncryptionSettings = field(default_factory=SnapshotEncryptionSettings)
     tool_version: str = ""
-    anonymous: AnonymousLimits = field(default_factory=AnonymousLimits)

@@ -23,7 +23,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """The metadata of a snapshot. `checksum` is the SHA-256 of the whole plain dump in hex.
 
     `keyring` has the ids of the keys that decrypt values in the dump; None if they are unknown.
-    `anonymous` is true if a client without credentials created it in guarded mode.
+    `encryption_secret_id` names the cluster secret if that decrypts the chunks.
+    `writer` says which cluster may let it expire; see `ownership`.
     """
 
     format: Literal["decube-snapshot"] = FORMAT
@@ -33,7 +34,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     status: Literal["completed"] = "completed"
     kind: Kind = "manual"
-    anonymous: bool = False
+    writer: str = ""
     created_at: str
     etcd_revision: str
     cluster_id: str
@@ -43,9 +44,15 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     checksum: str
     compression: Compression = "none"
     encryption: Encryption = "none"
+    encryption_secret_id: str = ""
     metadata: dict[str, str] = {}
     keyring: KeyringIds | None = None
     chunks: tuple[ChunkEntry, ...] = ()
+
+    @property
+    def secret_id(self) -> str:
+        """The id of the cluster secret that a restore on a new machine needs, or ""."""
+        return self.encryption_secret_id or (self.keyring.secret_id if self.keyring else "")
 
 
 def _validate_manifest(manifest: Manifest) -> str | None:

@@ -7,12 +7,12 @@ import os
 import sys
 from contextlib import aclosing, asynccontextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
-from decube.archives.encryption import DecryptionKeys
 from decube.archives.location.credentials import allows_metadata_credentials
 from decube.archives.location.directory import DirectoryLocation
 from decube.kit.errors import Closed, DecubeError, Invalid, NotFound
+from decube.kit.presence import path_exists
 from decube.snapshots.locations import SnapshotIndex, open_location, parse_snapshot_url
 from decube.snapshots.reader import SnapshotReader
 
@@ -20,16 +20,15 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
 
     from decube.archives.location.protocol import Location
+    from decube.archives.secret_keys import ArchiveKeys
     from decube.snapshots.manifest import Manifest
-
-T = TypeVar("T")
 
 
 class OpenSnapshot(NamedTuple):
     """A snapshot that is being read, with its dump."""
 
     manifest: Manifest
-    dump: AsyncGenerator[bytes, None]
+    dump: AsyncGenerator[bytes]
 
 
 async def find_snapshots(
@@ -70,7 +69,7 @@ def _validate_directory_exists(location: Location) -> None:
     """Raise `Invalid` for a directory that does not exist, instead of `NotFound` for a snapshot."""
     if isinstance(location, DirectoryLocation):
         with suppress(OSError):  # the first read reports it
-            if not Path(location.url).exists():
+            if not path_exists(Path(location.url)):
                 raise Invalid(
                     f"the directory {location.url} does not exist",
                     field="from",
@@ -110,20 +109,18 @@ def _unreadable_newest_error(
 async def open_snapshot(
     index: SnapshotIndex,
     manifest: Manifest,
-    identity_file: Path | None,
+    keys: ArchiveKeys,
     on_progress: Callable[[int, int], None],
 ) -> AsyncIterator[OpenSnapshot]:
     """Read a snapshot's dump with all checks."""
-    keys = None
-    if identity_file is not None:
-        keys = await asyncio.to_thread(DecryptionKeys.load, identity_file)
-    reader = SnapshotReader(index, manifest, keys=keys)
+    loaded = await asyncio.to_thread(keys.load, manifest.encryption_secret_id)
+    reader = SnapshotReader(index, manifest, keys=loaded)
     async with aclosing(reader.content(on_progress=on_progress)) as dump:
         yield OpenSnapshot(manifest, dump)
 
 
-async def consume_in_thread(
-    consume: Callable[[Iterator[bytes]], T], pieces: AsyncGenerator[bytes, None]
+async def consume_in_thread[T](
+    consume: Callable[[Iterator[bytes]], T], pieces: AsyncGenerator[bytes]
 ) -> T:
     """Run a blocking function on an async stream.
 

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import math
 from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.access.permissions import LimitedPermission, Permission, Verb
+from decube.access.permissions import Permission, Verb
 from decube.archives.chunks import ChunkFormat
 from decube.archives.location.distributed import DistributedLocation
 from decube.archives.location.protocol import PEER_UNREACHABLE
@@ -16,24 +15,28 @@ from decube.config.local_files import SNAPSHOTS_REMEDY
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError
 from decube.kit.version import product_version
+from decube.serving.operation_source import Cancellation, OperationSource
 from decube.serving.part import GrpcCall, Part, Task
 from decube.serving.problem_source import ProblemSource
 from decube.serving.rest.routing import RestRoutes, RestStreams
-from decube.snapshots.anonymous import AnonymousLimits
 from decube.snapshots.api.rest import STREAMED_SUFFIX, SnapshotRoutes, refine_schemas
+from decube.snapshots.cluster_location import ClusterLocation
 from decube.snapshots.dependencies import ServerRole, SnapshotDependencies, SnapshotOptions
-from decube.snapshots.locations import FOLDER, SnapshotIndex, open_configured_location, open_history
+from decube.snapshots.locations import SnapshotIndex
 from decube.snapshots.metrics import SnapshotMetrics
+from decube.snapshots.operations import KINDS
+from decube.snapshots.owner import SnapshotOwner
+from decube.snapshots.ownership import Ownership
 from decube.snapshots.problems import (
     RECENT_COUNT,
     BackupState,
     describe_failed_location,
-    find_anonymous_backups,
     find_failed_backup,
+    find_foreign_snapshots,
     find_old_backup,
 )
 from decube.snapshots.service import Snapshots
-from decube.snapshots.tasks.schedule import SchedulePlan, SnapshotSchedule
+from decube.snapshots.tasks.schedule import FIRST_DELAY_S, SchedulePlan, SnapshotSchedule
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -70,25 +73,12 @@ class SnapshotsPart(Part):
         self._role = role
         self._clock = SystemClock()
         self._started_s = self._clock.monotonic_s()
-        location, recipients = open_configured_location(settings, data_directory)
-        anonymous = AnonymousLimits(
-            count_max=settings.anonymous_count_max,
-            bytes_max=settings.anonymous_bytes_max,
-            retention_s=settings.anonymous_retention.seconds or math.inf,
-            directory=location.files.path(FOLDER) if location.files else None,
-            scheduled_count=settings.retention_count if settings.enabled else 0,
-        )
-        # The data directory is locked by this process.
-        self._is_exclusive = not settings.location and role.peers is None
-        self._history = open_history(settings, data_directory, location)
-        self._history.record()
-        location = self._history.combined_with(location, role.peers)
-        self._is_shared = "://" in settings.location or isinstance(location, DistributedLocation)
-        index = SnapshotIndex(location)
-        if isinstance(location, DistributedLocation):
-            index.absence_hint = (
-                f"a server that is down may have it; to avoid that, {SNAPSHOTS_REMEDY}"
-            )
+        self._location = location = role.location or ClusterLocation(settings, data_directory)
+        ownership = role.ownership or Ownership(data_directory)
+        if settings.location:
+            ownership.inherit(self._clock.now())
+        location.history.record()
+        self._owner, recipients = SnapshotOwner(ownership, location), location.recipients
         identity_file = settings.encryption.identity_file
         if recipients is not None and not identity_matches_recipients(recipients, identity_file):
             _log.warning(
@@ -98,7 +88,8 @@ class SnapshotsPart(Part):
         self._service = Snapshots(
             SnapshotDependencies(
                 source=store,
-                index=index,
+                index=SnapshotIndex(location.current),
+                owner=self._owner,
                 restore=role.restore,
                 check_role=role.check_role,
                 keys=role.keys,
@@ -108,15 +99,46 @@ class SnapshotsPart(Part):
             SnapshotOptions(
                 form=ChunkFormat("zstd" if settings.compression else "none", recipients),
                 identity_file=identity_file,
+                encryption=settings.encryption,
                 tool_version=product_version(),
-                anonymous=anonymous,
             ),
+        )
+        self._schedule = SnapshotSchedule(self._service, store, self._plan(), role.is_leader)
+        self.follow_backups = self._schedule.follow_backups
+        self._use_location()
+        location.on_change(self._use_location)
+        location.on_change(lambda: self._schedule.use(self._plan()))
+
+    def _use_location(self) -> None:
+        index = self._service.index
+        index.location = self._location.combined(self._role.peers)
+        is_distributed = isinstance(index.location, DistributedLocation)
+        self._is_shared = "://" in self._location.url or is_distributed
+        hint = f"a server that is down may have it; to avoid that, {SNAPSHOTS_REMEDY}"
+        index.absence_hint = hint if is_distributed else ""
+
+    def _plan(self) -> SchedulePlan:
+        settings, location = self._settings, self._location
+
+        def first_delay_s() -> float | None:
+            if location.record is not None:
+                return 0.0
+            return FIRST_DELAY_S if self._role.starts_early() else None
+
+        return SchedulePlan(
+            interval_s=settings.interval.seconds if settings.enabled else None,
+            retention_count=settings.retention_count,
+            periods=settings.periods,
+            first_delay_s=first_delay_s,
+            # The data directory is locked by this process.
+            exclusive=not (location.url or self._role.peers or location.changed_at),
+            location_changed_at=location.changed_at,
         )
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the routes below `/api/v1/snapshots`."""
         return RestRoutes(
-            SnapshotRoutes(self._service, self._role.limits),
+            SnapshotRoutes(self._service),
             refine_schemas=refine_schemas,
             streamed_suffixes=(STREAMED_SUFFIX,),
         )
@@ -125,36 +147,41 @@ class SnapshotsPart(Part):
         """Return the gRPC methods for snapshots, by name."""
         from decube.snapshots.api.grpc import SnapshotCalls  # noqa: PLC0415 - optional
 
-        snapshots = SnapshotCalls(self._service, self._role.limits)
+        snapshots = SnapshotCalls(self._service)
 
-        def call(run: Call, verb: Verb, name: str = "", resource: str = "snapshots") -> GrpcCall:
-            return GrpcCall(run=run, permission=Permission(verb, resource), name=name)
+        def call(run: Call, verb: Verb, name: str = "") -> GrpcCall:
+            return GrpcCall(run=run, permission=Permission(verb, "snapshots"), name=name)
 
         return {
             "CreateSnapshot": GrpcCall(
                 run=snapshots.create_snapshot,
-                permission=LimitedPermission("create", "snapshots"),
+                permission=Permission("create", "snapshots"),
                 gets_caller=True,
             ),
             "GetSnapshot": call(snapshots.get_snapshot, "get", "id"),
             "ListSnapshots": call(snapshots.list_snapshots, "list"),
-            "RestoreSnapshot": call(
-                snapshots.restore_snapshot, "create", "snapshot_id", "snapshots/restore"
+            "RestoreSnapshot": GrpcCall(
+                run=snapshots.restore_snapshot,
+                permission=Permission("create", "snapshots/restore"),
+                name="snapshot_id",
+                gets_caller=True,
             ),
             "DeleteSnapshot": call(snapshots.delete_snapshot, "delete", "id"),
         }
 
     def background_tasks(self) -> Sequence[Task]:
         """Return the task that creates snapshots on a schedule and deletes old ones."""
-        settings = self._settings
-        plan = SchedulePlan(
-            interval_s=settings.interval.seconds if settings.enabled else None,
-            retention_count=settings.retention_count,
-            exclusive=self._is_exclusive and self._history.changed_at is None,
-            location_changed_at=self._history.changed_at,
+        return (Task("snapshots", self._schedule.run),)
+
+    def operation_sources(self) -> Sequence[OperationSource]:
+        """Return the creations, verifications and restores of this server."""
+        source = OperationSource(
+            kinds=tuple(KINDS.values()),
+            find=self._service.statuses,
+            permission=Permission("list", "snapshots"),
+            cancellation=Cancellation(Permission("delete", "snapshots"), self._service.cancel),
         )
-        schedule = SnapshotSchedule(self._service, self._store, plan, self._role.is_leader)
-        return (Task("snapshots", schedule.run),)
+        return (source,)
 
     def problem_sources(self) -> Sequence[ProblemSource]:
         """Return the source `snapshots`."""
@@ -190,9 +217,12 @@ class SnapshotsPart(Part):
         state = BackupState(snapshots, None, uptime_s, self._clock.now())
         problems = [
             *find_failed_backup(state),
-            *find_anonymous_backups(state, self._service.anonymous_rejection),
-            *await self._history.find_problems(FOLDER, "snapshots"),
+            *await self._location.find_problems(),
         ]
+        if self._role.is_leader() and (last := self._owner.last_sorted).foreign:
+            # They may have been adopted since the schedule has listed them.
+            again = await self._owner.sort(self._service.index, [*last.own, *last.foreign])
+            problems += find_foreign_snapshots(again, state.now)
         # Only the leader takes snapshots, so a directory of another server need not have any.
         if self._settings.enabled and (self._is_shared or self._role.is_leader()):
             state = state._replace(revision=revision)

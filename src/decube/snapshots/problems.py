@@ -2,25 +2,27 @@
 
 from __future__ import annotations
 
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.durations import Duration
 from decube.model.problems import Problem
-from decube.snapshots.anonymous import REMEDY
+from decube.snapshots.retention import creation_time
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from decube.config.sections.snapshot import SnapshotSettings
+    from decube.snapshots.owner import SortedSnapshots
     from decube.snapshots.types import SnapshotView
 
 RECENT_COUNT: Final = 20
 """How many of the newest snapshots a caller lists."""
 _MISSED_INTERVALS_MAX: Final = 3
 _UNSCHEDULED_AGE_S_MAX: Final = 24 * 3600
-_ANONYMOUS_AGE_S_MAX: Final = 7 * 24 * 3600
+_ACTIVE_AGE: Final = timedelta(days=1)
+_ABANDONED_AGE: Final = timedelta(days=7)
 _CREATE_STEP: Final = "`decube snapshots create` takes one, and shows why if it cannot"
 
 
@@ -61,9 +63,7 @@ class BackupState(NamedTuple):
 
 def find_failed_backup(state: BackupState) -> Iterator[Problem]:
     """Yield a problem if the last attempt has failed, or its snapshot is damaged."""
-    # A stranger's snapshot must not hide that the scheduled ones fail.
-    attempts = (view for view in state.snapshots if not (view.anonymous and view.is_restorable))
-    last = next((view for view in attempts if view.status != "creating"), None)
+    last = next((view for view in state.snapshots if view.status != "creating"), None)
     if last is not None and last.status == "failed":
         yield Problem(
             kind="Snapshot",
@@ -103,22 +103,33 @@ def describe_failed_location(failure: SnapshotView | None, error: str) -> Proble
         name="location",
         reason="LocationUnreadable",
         message=f"the snapshots cannot be listed: {error}",
-        next_step=f"check snapshot.location; {_CREATE_STEP}",
+        next_step=f"check the location, which `decube backups location show` names; {_CREATE_STEP}",
     )
 
 
-def find_anonymous_backups(state: BackupState, rejection: str) -> Iterator[Problem]:
-    """Yield a problem if a client without credentials has recently asked for a snapshot."""
-    newest = next((view for view in state.snapshots if view.anonymous), None)
-    if rejection or (newest and state.age_s(newest) < _ANONYMOUS_AGE_S_MAX):
-        yield Problem(
-            kind="Snapshot",
-            resource="snapshots",
-            name="anonymous",
-            severity="warning",
-            reason="AnonymousBackupRejected" if rejection else "AnonymousBackups",
-            message=rejection or "a client without credentials creates snapshots, which can expire",
-            next_step=REMEDY,
+def find_foreign_snapshots(snapshots: SortedSnapshots, now: datetime) -> Iterator[Problem]:
+    """Yield a problem while a copy writes to the same location, or long after it has stopped."""
+    if not snapshots.foreign or not snapshots.own:
+        return
+    newest = max(snapshots.foreign, key=creation_time)
+    age, count = now - creation_time(newest), len(snapshots.foreign)
+    warning = partial(
+        Problem, kind="Location", resource="snapshots", name="copy", severity="warning"
+    )
+    if age > _ABANDONED_AGE:
+        yield warning(
+            reason="SnapshotsLeft",
+            message=f"the location has {count} automatic snapshots of the original or a copy of "
+            f"this cluster, up to {newest.id}; they and its backups never expire",
+            next_step="if that cluster is gone, `decube backups location adopt` lets them expire; "
+            "without the orchestrator, use `decube snapshots delete`",
+        )
+    elif age < _ACTIVE_AGE and creation_time(newest) > min(map(creation_time, snapshots.own)):
+        yield warning(
+            reason="LocationShared",
+            message=f"the original or a copy of this cluster has written {newest.id} to the same "
+            "location, and a restore takes the newest snapshot of either",
+            next_step="give the copy its own location: `decube manual backup#copies-of-a-cluster`",
         )
 
 

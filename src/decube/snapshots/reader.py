@@ -90,7 +90,7 @@ class SnapshotReader(ChunkReader):
 
     async def _files(
         self, local: LocalFiles, on_progress: Callable[[int, int], None], *, digested: bool
-    ) -> AsyncGenerator[ChunkFile, None]:
+    ) -> AsyncGenerator[ChunkFile]:
         size_bytes = 0
         for chunk_count, entry in enumerate(self._manifest.chunks, start=1):
             path = local.path(f"{self._folder}/{entry.name}")

@@ -1,7 +1,6 @@
 """The operations that read whole snapshots: verify, restore in place, and download.
 
 Each is heavy on the location and the CPU, so only `READERS_MAX` run at the same time.
-Anonymous clients share one further reader.
 """
 
 from __future__ import annotations
@@ -13,12 +12,12 @@ from collections import Counter
 from contextlib import aclosing, asynccontextmanager, contextmanager
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 import structlog
 
-from decube.archives.encryption import DecryptionKeys
+from decube.archives.secret_keys import ArchiveKeys
 from decube.keyring.keys import SecretMissing
 from decube.kit.errors import Corrupt, Damaged, DecubeError, Denied, Exhausted, Invalid, NotFound
 from decube.snapshots.activity import Activities, Activity, Phase
@@ -38,15 +37,13 @@ if TYPE_CHECKING:
         Sequence,
     )
 
+    from decube.archives.encryption import DecryptionKeys
     from decube.model.recovery import Consequence
     from decube.snapshots.damage import DamagedSnapshots
     from decube.snapshots.dependencies import Restore, SnapshotDependencies
     from decube.snapshots.manifest import Manifest
 
-T = TypeVar("T")
 READERS_MAX: Final = 4
-_KEY_MISSING: Final = "no key of this server decrypts the snapshot"
-_SECRET_MISSING: Final = "this server lacks a secret of the snapshot"  # noqa: S105 - a message
 _SNAPSHOT_ERROR_CODES: Final = (Damaged.code, NotFound.code)
 
 _log = structlog.get_logger("decube.snapshots")
@@ -72,32 +69,17 @@ class SnapshotReads:
         self._activities = activities
         self._damaged = damaged
         self._identity_file = identity_file
-        self._readers: Counter[bool] = Counter()
-        """The open readers, by whether their client is anonymous."""
-        self._has_warned = False
+        self._readers = 0
         self._downloads: Counter[str] = Counter()
 
     def is_downloading(self, snapshot_id: str) -> bool:
         """Return whether a snapshot is being downloaded, so that its chunks must stay."""
         return self._downloads[snapshot_id] > 0
 
-    async def verify_for_anonymous(self, manifest: Manifest) -> SnapshotVerification:
-        """Like `verify`, without the names of files and encrypted objects in the result."""
-        if not self._has_warned:
-            self._has_warned = True
-            _log.warning("a client without credentials verifies a snapshot", id=manifest.id)
-        result = await self.verify(manifest, anonymous=True)
-        if result.key_error:
-            errors = [_KEY_MISSING if line == result.key_error else line for line in result.errors]
-            result = msgspec.structs.replace(result, key_error=_KEY_MISSING, errors=errors)
-        if result.secret_error:
-            result = msgspec.structs.replace(result, secret_error=_SECRET_MISSING)
-        return result
-
-    async def verify(self, manifest: Manifest, *, anonymous: bool = False) -> SnapshotVerification:
+    async def verify(self, manifest: Manifest, user: str) -> SnapshotVerification:
         """Check every hash, and that this server has the secret. Raises `Exhausted`."""
-        async with self._open_snapshot_reader(manifest, anonymous=anonymous) as reader:
-            with self._track_verification(manifest, anonymous=anonymous) as activity:
+        async with self._open_snapshot_reader(manifest) as reader:
+            with self._track_verification(manifest, user) as activity:
                 outcome = await verify(manifest, reader, activity.advance)
                 if outcome.first_error is not None:
                     error = await self._not_found_if_deleted(manifest.id, outcome.first_error)
@@ -110,6 +92,7 @@ class SnapshotReads:
             if outcome.first_error is not None or self._keys is None:
                 return outcome.result
             try:
+                self._require_secret(manifest)
                 await self._keys.check(manifest.id, manifest.keyring, reader.content)
             except SecretMissing as error:
                 return msgspec.structs.replace(outcome.result, secret_error=error.message)
@@ -134,6 +117,7 @@ class SnapshotReads:
     async def preview(self, manifest: Manifest, *, check_hashes: bool) -> Sequence[Consequence]:
         """Return how restoring a snapshot would affect job runs and credentials."""
         self._require_restore()
+        self._require_secret(manifest)
         async with self._open_snapshot_reader(manifest) as reader:
             dump = partial(reader.content, check_hashes=check_hashes)
             if self._keys is not None:
@@ -149,11 +133,13 @@ class SnapshotReads:
         *,
         check_hashes: bool,
         report: Callable[[Sequence[Consequence]], None],
+        user: str,
     ) -> Revision:
         """Replace the data of the running store by a snapshot."""
         restore = self._require_restore()
+        self._require_secret(manifest)
         self._activities.reject_while("restoring")
-        activity = self._begin_activity(manifest, "restoring")
+        activity = self._begin_activity(manifest, "restoring", user)
         try:
             with activity:
                 async with self._open_snapshot_reader(manifest) as reader:
@@ -183,7 +169,7 @@ class SnapshotReads:
         return revision
 
     async def _prepare_restore(
-        self, manifest: Manifest, dump: Callable[[], AsyncGenerator[bytes, None]]
+        self, manifest: Manifest, dump: Callable[[], AsyncGenerator[bytes]]
     ) -> PreparedRestore:
         if self._recovery is None:
             return PreparedRestore()
@@ -208,7 +194,7 @@ class SnapshotReads:
             revision=revision,
         )
 
-    async def packed(self, manifest: Manifest) -> AsyncGenerator[bytes, None]:
+    async def packed(self, manifest: Manifest) -> AsyncGenerator[bytes]:
         """Stream a snapshot as a tar archive. Raises `Exhausted`, `Damaged` and `NotFound`."""
         async with (
             self._open_snapshot_reader(manifest) as reader,
@@ -231,11 +217,9 @@ class SnapshotReads:
         self._damaged.forget(snapshot_id)
 
     @contextmanager
-    def _track_verification(
-        self, manifest: Manifest, *, anonymous: bool = False
-    ) -> Iterator[Activity]:
+    def _track_verification(self, manifest: Manifest, user: str = "") -> Iterator[Activity]:
         """Track a verification. Forget its failure unless the snapshot itself is the cause."""
-        activity = self._begin_activity(manifest, "verifying", anonymous=anonymous)
+        activity = self._begin_activity(manifest, "verifying", user)
         try:
             with activity:
                 yield activity
@@ -261,14 +245,12 @@ class SnapshotReads:
                     return NotFound(f"snapshot {snapshot_id} was deleted")
         return error
 
-    def _begin_activity(
-        self, manifest: Manifest, phase: Phase, *, anonymous: bool = False
-    ) -> Activity:
+    def _begin_activity(self, manifest: Manifest, phase: Phase, user: str) -> Activity:
         return self._activities.add(
             Activity(
                 id=manifest.id,
                 phase=phase,
-                anonymous=anonymous,
+                user=user,
                 clock=self._clock,
                 bytes_total=manifest.size_bytes,
                 chunks_total=len(manifest.chunks),
@@ -276,24 +258,29 @@ class SnapshotReads:
         )
 
     @asynccontextmanager
-    async def _open_snapshot_reader(
-        self, manifest: Manifest, *, anonymous: bool = False
-    ) -> AsyncIterator[SnapshotReader]:
-        if anonymous and self._readers[anonymous]:
-            raise Exhausted("another client without a token verifies a snapshot: try again later")
-        if self._readers[anonymous] >= READERS_MAX:
+    async def _open_snapshot_reader(self, manifest: Manifest) -> AsyncIterator[SnapshotReader]:
+        if self._readers >= READERS_MAX:
             raise Exhausted(f"{READERS_MAX} snapshots are already being read: try again later")
-        self._readers[anonymous] += 1
+        self._readers += 1
         try:
             keys = None
-            if manifest.encryption != "none" and self._identity_file:
-                keys = await asyncio.to_thread(DecryptionKeys.load, Path(self._identity_file))
+            if manifest.encryption != "none":
+                keys = await asyncio.to_thread(self._load_keys, manifest)
             yield SnapshotReader(self._index, manifest, keys=keys)
         except Damaged as error:
             self._damaged.record(manifest.id, error)
             raise
         finally:
-            self._readers[anonymous] -= 1
+            self._readers -= 1
+
+    def _load_keys(self, manifest: Manifest) -> DecryptionKeys | None:
+        file = Path(self._identity_file) if self._identity_file else None
+        secrets = self._keys.known_secrets() if self._keys else ()
+        return ArchiveKeys(file, secrets).load(manifest.encryption_secret_id)
+
+    def _require_secret(self, manifest: Manifest) -> None:
+        if self._keys is not None and manifest.encryption_secret_id:
+            self._keys.require_secret(manifest.id, manifest.keyring, manifest.encryption_secret_id)
 
 
 class VerificationOutcome(NamedTuple):
@@ -356,14 +343,14 @@ async def verify(
         chunks_checked=len(manifest.chunks),
         bytes_checked=checked_bytes,
         image_checked=image_checked,
-        # Clients of earlier releases only know `valid` and `errors`.
+        # A client may read only `valid` and `errors`.
         errors=[error.message for error in errors] or ([key_error] if key_error else []),
         key_error=key_error,
     )
     return VerificationOutcome(result, next(iter(errors), None))
 
 
-async def _corrupt_as_damaged(manifest: Manifest, decoding: Awaitable[T]) -> T:
+async def _corrupt_as_damaged[T](manifest: Manifest, decoding: Awaitable[T]) -> T:
     """Await the decoding of a dump, and report `Corrupt` as a damaged snapshot."""
     try:
         return await decoding

@@ -2,7 +2,7 @@
 
 One snapshot is created at a time, and one restored: another request gets a `Conflict` with the id
 of the first. A creation is a task of this service and continues if its caller is cancelled. `close`
-ends it and removes its chunks. An anonymous creation blocks no other one.
+ends it and removes its chunks.
 """
 
 from __future__ import annotations
@@ -18,19 +18,18 @@ from decube.kit.errors import (
     Closed,
     Conflict,
     Damaged,
-    Denied,
     Invalid,
     NotFound,
-    Unauthenticated,
     Unavailable,
 )
-from decube.kit.tasks import cancel_and_wait
+from decube.kit.tasks import cancel_and_wait, is_being_cancelled
 from decube.model.names import quoted
 from decube.model.timestamps import rfc3339
 from decube.snapshots.activity import Activities, Activity, progress_of, view_of
-from decube.snapshots.anonymous import REMEDY, limit_error, prefer_trusted
 from decube.snapshots.damage import DamagedSnapshots
+from decube.snapshots.locations import SnapshotIndex
 from decube.snapshots.manifest import SNAPSHOT_FORMAT
+from decube.snapshots.operations import status_of_activity
 from decube.snapshots.reads import SnapshotReads, damaged_manifest_result
 from decube.snapshots.tar_archive import archive_size, unpack
 from decube.snapshots.types import SnapshotKind, validate_draft
@@ -39,6 +38,7 @@ from decube.snapshots.writer import SnapshotWriter
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Sequence
 
+    from decube.model.operations import OperationStatus
     from decube.model.recovery import Consequence
     from decube.snapshots.dependencies import SnapshotDependencies, SnapshotOptions
     from decube.snapshots.types import SnapshotProgress, SnapshotVerification, SnapshotView
@@ -47,6 +47,7 @@ if TYPE_CHECKING:
 PAGE_LIMIT_DEFAULT: Final = 100
 PAGE_LIMIT_MAX: Final = 1000
 _SEARCHED_PAGES_MAX: Final = 10
+_AUTOMATIC_WAIT_S_MAX: Final = 5.0
 
 _log = structlog.get_logger("decube.snapshots")
 
@@ -57,7 +58,7 @@ class SnapshotDraft(msgspec.Struct, frozen=True, kw_only=True):
     name: str = ""
     metadata: dict[str, str] = {}
     kind: SnapshotKind = "manual"
-    anonymous: bool = False
+    user: str = ""
 
 
 class SnapshotPage(NamedTuple):
@@ -73,7 +74,7 @@ class Download(NamedTuple):
 
     id: str
     size_bytes: int
-    content: AsyncGenerator[bytes, None]
+    content: AsyncGenerator[bytes]
 
 
 class Snapshots:
@@ -82,29 +83,23 @@ class Snapshots:
     def __init__(self, dependencies: SnapshotDependencies, options: SnapshotOptions) -> None:
         self.index = dependencies.index
         self.metrics = dependencies.metrics
+        self.owner = dependencies.owner
         self.damaged = DamagedSnapshots(self.index)
         self._source = dependencies.source
         self._clock = dependencies.clock
         self._ids = dependencies.ids
         self._check_role = dependencies.check_role
         self._writer = SnapshotWriter(
-            dependencies.source,
-            dependencies.index,
-            options.form,
-            options.tool_version,
-            dependencies.keys,
+            self._source, self.index, options, dependencies.keys, self.owner
         )
         self._activities = Activities()
         self._reads = SnapshotReads(
             dependencies, self._activities, self.damaged, options.identity_file
         )
-        self._tasks: set[asyncio.Task[SnapshotView]] = set()
+        self._tasks: dict[asyncio.Task[SnapshotView], Activity] = {}
+        self._automatic: asyncio.Task[SnapshotView] | None = None
         self._uploading: set[str] = set()
         self._closed = False
-        self._anonymous_limits = options.anonymous
-        self._anonymous_admission = asyncio.Lock()
-        self.anonymous_rejection = ""
-        """Why the last anonymous snapshot was rejected; "" once a client has got one."""
 
     @property
     def own_ids(self) -> Collection[str]:
@@ -113,45 +108,22 @@ class Snapshots:
         return creating | self._uploading
 
     async def admit(self, draft: SnapshotDraft) -> tuple[SnapshotView, asyncio.Task[SnapshotView]]:
-        """Like `begin`, but raises `Unauthenticated` for an anonymous snapshot beyond a limit."""
-        if not draft.anonymous:
-            if draft.kind == "manual":
-                self.anonymous_rejection = ""  # the client may have got its token
-            return self.begin(draft)
-        validate_draft(draft.name, draft.metadata)
-        async with self._anonymous_admission:
-            # First, so that the listing has every earlier one.
-            self._activities.reject_while("creating", anonymous=True)
-            try:
-                await self._make_room_for_anonymous()
-            except Unauthenticated as error:
-                self.anonymous_rejection = error.message
-                raise
-            self.anonymous_rejection = ""
-            view, task = self.begin(draft)
-        _log.warning("a client without credentials creates a snapshot", id=view.id, hint=REMEDY)
-        return view, task
+        """Like `begin`, but a manual snapshot first waits briefly for an automatic one."""
+        if draft.kind == "manual":
+            await self._wait_for_automatic()
+        return self.begin(draft)
 
-    async def _make_room_for_anonymous(self) -> None:
-        """Delete expired anonymous snapshots if a new one needs it. Raises `Unauthenticated`."""
-        status = await self._source.status()
-        # Several stores can share a location; each counts and deletes only its own snapshots.
-        cluster_id = f"{status.cluster_id:016x}"
-        own = [manifest for manifest in await self.index.all() if manifest.cluster_id == cluster_id]
-        limits, now = self._anonymous_limits, self._clock.now()
-        for snapshot_id in await limits.plan_room(own, status.db_size_in_use_bytes, now):
-            try:
-                await self.delete(snapshot_id)
-            except Denied as error:  # credentials for backups often cannot delete
-                raise limit_error("the location denies deleting an old anonymous one") from error
-            _log.info("an old anonymous snapshot was deleted", id=snapshot_id)
+    async def _wait_for_automatic(self) -> None:
+        """Wait briefly, or a script would fail on the snapshot that follows its backup."""
+        if self._automatic is not None and not self._automatic.done():
+            await asyncio.wait([self._automatic], timeout=_AUTOMATIC_WAIT_S_MAX)
 
     def begin(self, draft: SnapshotDraft) -> tuple[SnapshotView, asyncio.Task[SnapshotView]]:
         """Start creating a snapshot. Raises `Invalid`, and `Conflict` while another is created."""
         validate_draft(draft.name, draft.metadata)
         if self._closed:
             raise Closed("the server is stopping")
-        self._activities.reject_while("creating", anonymous=draft.anonymous)
+        self._activities.reject_while("creating")
         now = self._clock.now()
         activity = self._activities.add(
             Activity(
@@ -160,25 +132,45 @@ class Snapshots:
                 clock=self._clock,
                 name=draft.name or f"snapshot-{int(now.timestamp())}",
                 kind=draft.kind,
-                anonymous=draft.anonymous,
+                user=draft.user,
                 metadata=draft.metadata,
                 created_at=rfc3339(now),
             )
         )
         task = asyncio.create_task(self._create(activity), name=f"snapshot-{activity.id}")
-        self._tasks.add(task)
+        self._tasks[task] = activity
+        if draft.kind == "automatic":
+            self._automatic = task
         task.add_done_callback(self._on_creation_done)
         return activity.view(), task
 
     async def create(self, draft: SnapshotDraft) -> SnapshotView:
         """Create a snapshot and wait for it; see `admit`. A cancelled call does not end it."""
         _, task = await self.admit(draft)
+        activity = self._tasks[task]
         try:
             return await asyncio.shield(task)
         except asyncio.CancelledError:
             if self._closed and task.cancelled():
                 raise Closed("the server is stopping") from None
+            if activity.cancelled_by and task.cancelled() and not is_being_cancelled():
+                raise Conflict(f"snapshot {activity.id}: {activity.error}") from None
             raise
+
+    async def cancel(self, status: OperationStatus, user: str) -> None:
+        """End a creation, which removes its chunks. Raises `Conflict` if it has ended."""
+        for task, activity in self._tasks.items():
+            if activity.id == status.id and not task.done():
+                if not activity.cancelled_by:  # A second one would interrupt the removal.
+                    activity.cancelled_by = user
+                    task.cancel()
+                await asyncio.wait([task])
+                return
+        raise Conflict(f"the {status.title} has already ended")
+
+    async def statuses(self, _namespace: str, _id: str) -> Sequence[OperationStatus]:
+        """Return the running and recent activities of this server as long operations."""
+        return [status_of_activity(activity) for activity in self._activities]
 
     async def find(self, id_or_name: str) -> str:
         """Return the id of the snapshot with this id or name.
@@ -190,9 +182,7 @@ class Snapshots:
             return id_or_name
         views = [activity.view() for activity in self._activities.unfinished_creations()]
         views += map(view_of, await self.index.all())
-        ids = prefer_trusted(
-            {view.id: view.anonymous is True for view in views if view.name == id_or_name}
-        )
+        ids = list(dict.fromkeys(view.id for view in views if view.name == id_or_name))
         if not ids:
             location = self.index.location
             if isinstance(location, DistributedLocation) and (
@@ -225,7 +215,7 @@ class Snapshots:
             return unfinished.view()
         try:
             return view_of(await self.index.get(snapshot_id), self.damaged.error_of(snapshot_id))
-        except (NotFound, Unavailable):
+        except NotFound, Unavailable:
             if unfinished is None:
                 raise
             return unfinished.view()
@@ -258,8 +248,7 @@ class Snapshots:
     async def list_own(self, limit: int = 0, continue_token: str = "") -> SnapshotPage:
         """Like `list`, without other stores that share the location.
 
-        Pages are joined until one has a restorable snapshot that is not anonymous, so the result
-        can exceed `limit`.
+        Pages are joined until one has a restorable snapshot, so the result can exceed `limit`.
         """
         # A failed attempt has no cluster id.
         own = ("", f"{(await self._source.status()).cluster_id:016x}")
@@ -269,7 +258,7 @@ class Snapshots:
             views, continue_token, omitted = await self.list(limit, continue_token)
             snapshots += (view for view in views if view.cluster_id in own)
             unreadable += omitted
-            has_backup = any(view.is_restorable and not view.anonymous for view in snapshots)
+            has_backup = any(view.is_restorable for view in snapshots)
             if has_backup or not continue_token:
                 break
         return SnapshotPage(snapshots, continue_token, unreadable)
@@ -304,16 +293,14 @@ class Snapshots:
             self.metrics.deleted()
         return existed
 
-    async def verify(self, snapshot_id: str, *, anonymous: bool = False) -> SnapshotVerification:
+    async def verify(self, snapshot_id: str, *, user: str = "") -> SnapshotVerification:
         """Read a whole snapshot and check every hash. Raises `NotFound` and `Exhausted`."""
         snapshot_id = await self.find(snapshot_id)
         try:
             manifest = await self.index.get(snapshot_id)
         except Damaged as error:
             return damaged_manifest_result(snapshot_id, error)
-        if anonymous:
-            return await self._reads.verify_for_anonymous(manifest)
-        return await self._reads.verify(manifest)
+        return await self._reads.verify(manifest, user)
 
     async def preview(
         self, snapshot_id: str, *, skip_hash_check: bool = False
@@ -329,6 +316,7 @@ class Snapshots:
         *,
         skip_hash_check: bool = False,
         report: Callable[[Sequence[Consequence]], None] = lambda _: None,
+        user: str = "",
     ) -> Revision:
         """Replace the store's data by a snapshot; return the new revision, after a `report`.
 
@@ -339,7 +327,9 @@ class Snapshots:
         # First: a standby has another location, where the primary's snapshot does not exist.
         self._check_role()
         manifest = await self.index.get(await self.find(snapshot_id))
-        return await self._reads.restore(manifest, check_hashes=not skip_hash_check, report=report)
+        return await self._reads.restore(
+            manifest, check_hashes=not skip_hash_check, report=report, user=user
+        )
 
     async def download(self, snapshot_id: str) -> Download:
         """Return a snapshot as a tar stream. Raises `NotFound` and `Exhausted`."""
@@ -349,7 +339,8 @@ class Snapshots:
     async def upload(self, snapshot_id: str, archive: AsyncIterator[bytes]) -> SnapshotView:
         """Store the snapshot of an archive; see `archive.unpack` for its errors."""
         SNAPSHOT_FORMAT.check_id(snapshot_id)
-        manifest = await unpack(snapshot_id, archive, self.index, self._uploading)
+        index = SnapshotIndex(self.index.location)  # The server's location can change meanwhile.
+        manifest = await unpack(snapshot_id, archive, index, self._uploading)
         self.damaged.forget(snapshot_id)
         return view_of(manifest)
 
@@ -382,7 +373,9 @@ class Snapshots:
         return view_of(manifest)
 
     def _on_creation_done(self, task: asyncio.Task[SnapshotView]) -> None:
-        self._tasks.discard(task)
+        activity = self._tasks.pop(task)
+        if activity.outcome == "running":  # It was cancelled before its first step.
+            activity.fail(asyncio.CancelledError())
         if not task.cancelled():
             # `_create` has logged the error; a task must not end with one that is never read.
             task.exception()

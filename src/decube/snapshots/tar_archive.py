@@ -37,7 +37,7 @@ def archive_size(manifest: Manifest) -> int:
     return sum(_BLOCK + size + _tar_padding(size) for size in sizes) + len(_END)
 
 
-async def pack(manifest: Manifest, reader: SnapshotReader) -> AsyncGenerator[bytes, None]:
+async def pack(manifest: Manifest, reader: SnapshotReader) -> AsyncGenerator[bytes]:
     """Yield the tar archive of a snapshot. Raises `Damaged` at a chunk with a wrong hash."""
     content = SNAPSHOT_FORMAT.encode(manifest)
     yield _tar_header(f"{manifest.id}/{MANIFEST_NAME}", len(content))

@@ -22,7 +22,6 @@ class SnapshotView(msgspec.Struct, frozen=True, kw_only=True):
     size in the location. `progress` is in percent, and an estimate during the creation.
     `secret_id` names the cluster secret that a restore on a new machine needs; absent if none.
     `error` says why the creation failed, or which damage this server found in a completed snapshot.
-    `anonymous` is true if a client without credentials created it in guarded mode, else absent.
     """
 
     id: str
@@ -44,7 +43,6 @@ class SnapshotView(msgspec.Struct, frozen=True, kw_only=True):
     secret_id: str | msgspec.UnsetType = msgspec.UNSET
     progress: float = 0.0
     error: str = ""
-    anonymous: Literal[True] | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def is_restorable(self) -> bool:

@@ -3,59 +3,78 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import datetime
+from functools import partial
+from typing import TYPE_CHECKING, Final
 
+from decube.archives.location.distributed import local_files_of
 from decube.archives.manifest import ChunkEntry, chunk_name
+from decube.archives.secret_keys import recipients_of
 from decube.archives.writer import CHUNKS_IN_FLIGHT, WriteResult, write_chunks
-from decube.kit.tasks import first_error
+from decube.keyring import row as rows
+from decube.kit.disk_reserve import read_disk, require_space
+from decube.kit.errors import Unavailable
+from decube.kit.tasks import cancel_and_wait, first_error, run_in_network_thread
+from decube.snapshots.locations import SnapshotIndex
 from decube.snapshots.manifest import Manifest
+from decube.snapshots.retention import SMALL_SHARE
 from decube.store.dumps import FileWritableDump
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
     from pathlib import Path
 
     from decube.archives.chunks import ChunkFormat
     from decube.archives.location.protocol import LocalFiles
     from decube.keyring.snapshots import SnapshotKeys
     from decube.snapshots.activity import Activity
-    from decube.snapshots.dependencies import DumpSource
-    from decube.snapshots.locations import SnapshotIndex
+    from decube.snapshots.dependencies import DumpSource, SnapshotOptions
+    from decube.snapshots.owner import SnapshotOwner
     from decube.store.protocol import StoreDump
+
+_SPACE_POLL_S: Final = 0.1
+_SPACE_REMEDY: Final = "free some space, delete snapshots, or choose another location"
 
 
 @dataclass(frozen=True, slots=True)
 class SnapshotWriter:
-    """Writes snapshots of a store to a location, with one compression and encryption."""
+    """Writes snapshots of a store to a location, compressed and encrypted as `options` say."""
 
     source: DumpSource
     index: SnapshotIndex
-    form: ChunkFormat
-    tool_version: str
+    options: SnapshotOptions
     keys: SnapshotKeys | None = None
+    owner: SnapshotOwner | None = None
 
     async def run(self, activity: Activity) -> Manifest:
         """Create a snapshot. After an error or a cancel, its chunks are removed if possible."""
         if self.keys:
             await self.keys.wait_for_rotation()
+        writer = ""
+        if self.owner and activity.kind == "automatic":
+            writer = await self.owner.claim(datetime.fromisoformat(activity.created_at))
         status = await self.source.status()
         activity.bytes_total = status.db_size_in_use_bytes
-        activity.chunks_total = -(-activity.bytes_total // self.form.plain_bytes_max)
-        folder = self.index.folder(activity.id)
+        index = SnapshotIndex(self.index.location)  # The server's location can change meanwhile.
         try:
             async with self.source.dump() as dump:
                 keyring = (
                     await self.keys.keyring_ids_at_revision(dump.revision) if self.keys else None
                 )
-                written = await self._write_snapshot(dump, folder, activity.advance)
+                form, secret_id = await asyncio.to_thread(self._choose_form, index, keyring)
+                activity.chunks_total = -(-activity.bytes_total // form.plain_bytes_max)
+                written = await _keep_reserve(
+                    index, partial(_write_dump, index, dump, form, activity)
+                )
                 revision = dump.revision
             manifest = Manifest(
-                tool_version=self.tool_version,
+                tool_version=self.options.tool_version,
                 id=activity.id,
                 name=activity.name,
                 kind=activity.kind,
-                anonymous=activity.anonymous,
+                writer=writer,
                 created_at=activity.created_at,
                 etcd_revision=str(revision),
                 cluster_id=f"{status.cluster_id:016x}",
@@ -63,26 +82,72 @@ class SnapshotWriter:
                 size_bytes=written.size_bytes,
                 stored_bytes=sum(chunk.stored_bytes for chunk in written.chunks),
                 checksum=written.checksum,
-                compression=self.form.compression,
-                encryption=self.form.encryption,
+                compression=form.compression,
+                encryption=form.encryption,
+                encryption_secret_id=secret_id,
                 metadata=activity.metadata,
                 keyring=keyring,
                 chunks=written.chunks,
             )
-            await self.index.commit(manifest)
+            await index.commit(manifest)
         except BaseException:
-            await self.index.discard_failed(activity.id)
+            await index.discard_failed(activity.id)
             raise
         return manifest
 
-    async def _write_snapshot(
-        self, dump: StoreDump, folder: str, on_progress: Callable[[int, int], None]
-    ) -> WriteResult:
-        location, form = self.index.location, self.form
-        files = location.files if form.is_plain else None
-        if files is not None and isinstance(dump, FileWritableDump):
-            return await write_files(files, folder, dump, form.plain_bytes_max, on_progress)
-        return await write_chunks(location, folder, aiter(dump), form, on_progress)
+    def _choose_form(
+        self, index: SnapshotIndex, keyring: rows.KeyringIds | None
+    ) -> tuple[ChunkFormat, str]:
+        """Return the format of the chunks, and the id of the cluster secret if it encrypts them."""
+        form, url = self.options.form, index.location.url
+        has_keyring = self.keys is not None and self.keys.has_keyring
+        is_encrypted = self.options.encryption.uses_cluster_secret(url, has_keyring=has_keyring)
+        if self.keys is None or not is_encrypted:
+            return form, ""
+        if not (secrets := self.keys.encrypting_secrets(keyring)):
+            raise Unavailable("this server has no cluster secret to encrypt the snapshot with")
+        return replace(form, recipients=recipients_of(secrets)), rows.secret_id(secrets[0])
+
+
+async def _keep_reserve(
+    index: SnapshotIndex, write: Callable[[], Awaitable[WriteResult]]
+) -> WriteResult:
+    """Stop a large snapshot at the reserve of its disk; a small one is worth more than its space.
+
+    The size after compression is not known before. Raises `NoSpace`.
+    """
+    if (files := local_files_of(index.location)) is None:
+        return await write()
+    directory, free_bytes_max = files.path(index.root), 0
+
+    def check() -> None:
+        nonlocal free_bytes_max
+        with suppress(OSError):  # The write has a better message.
+            free_bytes = read_disk(directory).free.size_bytes
+            free_bytes_max = max(free_bytes_max, free_bytes)
+            if free_bytes < free_bytes_max * (1 - SMALL_SHARE):
+                require_space(directory, "the snapshot", 0, remedy=_SPACE_REMEDY)
+
+    await run_in_network_thread(check)
+    writing = asyncio.ensure_future(write())
+    try:
+        while not (await asyncio.wait([writing], timeout=_SPACE_POLL_S))[0]:
+            await run_in_network_thread(check)
+        written = writing.result()
+        await run_in_network_thread(check)
+        return written
+    finally:
+        await cancel_and_wait(writing)
+
+
+async def _write_dump(
+    index: SnapshotIndex, dump: StoreDump, form: ChunkFormat, activity: Activity
+) -> WriteResult:
+    location, folder = index.location, index.folder(activity.id)
+    files = location.files if form.is_plain else None
+    if files is not None and isinstance(dump, FileWritableDump):
+        return await write_files(files, folder, dump, form.plain_bytes_max, activity.advance)
+    return await write_chunks(location, folder, aiter(dump), form, activity.advance)
 
 
 async def write_files(

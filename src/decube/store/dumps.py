@@ -6,7 +6,7 @@ The Rust core reads and writes the files in its own threads, so the bytes bypass
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias, runtime_checkable
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, runtime_checkable
 
 from decube import _native
 from decube.kit.errors import Corrupt
@@ -67,7 +67,7 @@ class DumpFile(Protocol):
         ...
 
 
-DumpPiece: TypeAlias = bytes | DumpFile
+type DumpPiece = bytes | DumpFile
 
 
 async def decode_dump_items(pieces: AsyncIterable[bytes]) -> AsyncGenerator[Any]:

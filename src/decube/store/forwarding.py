@@ -7,9 +7,10 @@ changes while the server runs; a call belongs to the role at its start.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 
 from decube.kit.errors import NOT_SENT, Closed, Denied, NotLeader, Unavailable
+from decube.store.types import JobsDenied
 from decube.store.wrappers import WRITES, DelegatingStore
 
 if TYPE_CHECKING:
@@ -19,7 +20,6 @@ if TYPE_CHECKING:
     from decube.store.protocol import MaintainedStore, Store, StoreDump
     from decube.store.types import Alarm, RangeRequest, RangeResult, Revision, StoreStatus
 
-Result = TypeVar("Result")
 
 EMPTY_STORE_REVISION = 1
 
@@ -28,7 +28,6 @@ NO_PRIMARY_HINT = (
 )
 LOCAL_READS_HINT = "; `decube pods list --consistency local` reads the copy of this server"
 
-_ABOUT_JOBS: Final = "jobs, runs and schedules"
 """Part of the error with which the primary's etcd port denies a forwarded write of jobs."""
 
 
@@ -110,7 +109,7 @@ class ForwardingStore(DelegatingStore):
         """Disarm an alarm; see `MaintainedStore.disarm`."""
         await self._maintain("disarm", lambda store: store.disarm(alarm))
 
-    async def _maintain(
+    async def _maintain[Result](
         self, operation: str, call: Callable[[MaintainedStore], Awaitable[Result]]
     ) -> Result:
         return await self._call(operation, lambda store: call(cast("MaintainedStore", store)))
@@ -124,7 +123,9 @@ class ForwardingStore(DelegatingStore):
         """Disconnect from the primary. The local store is closed by its owner."""
         await self._disconnect_from_primary()
 
-    async def _call(self, operation: str, call: Callable[[Store], Awaitable[Result]]) -> Result:
+    async def _call[Result](
+        self, operation: str, call: Callable[[Store], Awaitable[Result]]
+    ) -> Result:
         if self._standby and self._primary is None:
             await self._find_primary()
         if not self._standby:
@@ -139,7 +140,7 @@ class ForwardingStore(DelegatingStore):
         try:
             return await call(self._primary)
         except Denied as error:
-            if _ABOUT_JOBS in error.message:
+            if isinstance(error, JobsDenied):
                 raise NotLeader(
                     "without access control, only the primary accepts jobs",
                     leader=leader,

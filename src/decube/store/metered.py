@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from contextlib import asynccontextmanager
 from functools import cache
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from prometheus_client import Counter, Gauge, Histogram
 
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store, Watch
     from decube.store.types import WatchRequest
 
-Result = TypeVar("Result")
 
 _TIMED = (*sorted(WRITES), "range", "lease_status", "leases", "status")
 _BUCKETS_S = (0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.5, 2.5)
@@ -84,7 +83,9 @@ class MeteredStore(DelegatingStore):
         """Close the wrapped store; see `Store.close`."""
         await self._store.close()
 
-    async def _call(self, operation: str, call: Callable[[Store], Awaitable[Result]]) -> Result:
+    async def _call[Result](
+        self, operation: str, call: Callable[[Store], Awaitable[Result]]
+    ) -> Result:
         started_s = self._monotonic_s()
         try:
             result = await call(self._store)

@@ -17,6 +17,8 @@ _HINTS: Final = {
     'permission denied for database "': "run `GRANT CONNECT ON DATABASE ... TO ...` in PostgreSQL",
     "no pg_hba.conf entry": "allow this machine and user in PostgreSQL's pg_hba.conf; if that "
     "requires encryption, add sslmode=verify-full to store.url",
+    "does not support TLS": "turn on TLS in PostgreSQL; on a network that you trust, add "
+    "sslmode=disable to store.url",
     "not valid for name": "use a name of the certificate as the host of store.url",
     "invalid peer certificate": "check PostgreSQL's certificate, and name the file of its CA with "
     "sslrootcert=FILE in store.url",

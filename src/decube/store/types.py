@@ -12,7 +12,7 @@ from typing import NewType
 
 import msgspec
 
-from decube.kit.errors import NotFound
+from decube.kit.errors import Denied, NotFound
 
 Revision = NewType("Revision", int)
 LeaseId = NewType("LeaseId", int)
@@ -42,6 +42,10 @@ class CancelledTooLate(asyncio.CancelledError):
     def __init__(self, result: object) -> None:
         super().__init__("cancelled too late: the operation was executed")
         self.result = result
+
+
+class JobsDenied(Denied):
+    """The etcd port of a server without access control lets this client write no jobs."""
 
 
 def format_lease_id(lease: LeaseId) -> str:
@@ -188,12 +192,14 @@ class Txn(msgspec.Struct, frozen=True, kw_only=True):
 
     With `beyond_quota`, the embedded store accepts it when it is full; remote stores ignore that.
     It is for the small writes without which no space could be freed, such as a finalizer's removal.
+    If it `withdraws_access`, it is also repeated in the ways that a full etcd may accept.
     """
 
     compares: tuple[Compare, ...] = ()
     success: tuple[Operation, ...] = ()
     failure: tuple[Operation, ...] = ()
     beyond_quota: bool = False
+    withdraws_access: bool = False
 
 
 Operation = RangeRequest | Put | Delete | Txn

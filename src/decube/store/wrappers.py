@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -27,8 +27,7 @@ if TYPE_CHECKING:
         WatchRequest,
     )
 
-Result = TypeVar("Result")
-Pending: TypeAlias = "Coroutine[Any, Any, Result]"
+type Pending[Result] = Coroutine[Any, Any, Result]
 """A coroutine that is returned without being awaited, which saves a frame per wrapper."""
 
 WRITES: Final = frozenset({"txn", "lease_grant", "lease_keep_alive", "lease_revoke", "compact"})
@@ -44,7 +43,11 @@ class DelegatingStore:
     def __init__(self, store: Store) -> None:
         self._store = store
 
-    def _call(self, operation: str, call: Callable[[Store], Pending[Result]]) -> Pending[Result]:  # noqa: ARG002
+    def _call[Result](
+        self,
+        operation: str,  # noqa: ARG002
+        call: Callable[[Store], Pending[Result]],
+    ) -> Pending[Result]:
         """Run a call on the wrapped store. `operation` is the name of the method."""
         return call(self._store)
 

@@ -86,7 +86,7 @@ SUBCOMMANDS: dict[str, Subcommand] = {
     "snapshot save": Subcommand(
         [["snapshot", "save", "snapshot"]],
         WORKS,
-        "[starts a real etcd](../operate/backup.md#move-a-store-to-etcd)",
+        "[starts a real etcd](../operate/snapshots.md#move-a-store-to-etcd)",
     ),
     **{
         f"downgrade {name}": Subcommand(

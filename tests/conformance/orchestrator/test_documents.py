@@ -12,8 +12,7 @@ import pytest
 from tests.support.effort import EFFORT
 from tests.support.tools import require
 
-from decube.cli.orchestrator.manifests import read_objects
-from decube.kit.documents.ambiguous_scalars import AmbiguousScalar
+from decube.cli.kubernetes.manifests import read_objects
 from decube.kit.documents.yaml_reader import parse_documents
 
 if TYPE_CHECKING:
@@ -45,20 +44,11 @@ def read_by_kubectl(file: Path) -> list[Any]:
     return parse_documents(done.stdout.decode())
 
 
-def with_kubectl_readings(value: object) -> object:
-    """Return a document with the reading that `apply` takes unless a schema wants the text."""
-    if isinstance(value, dict):
-        return {with_kubectl_readings(key): with_kubectl_readings(value[key]) for key in value}
-    if isinstance(value, list):
-        return list(map(with_kubectl_readings, value))
-    return value.resolved if isinstance(value, AmbiguousScalar) else value
-
-
 def check(directory: Path, content: bytes) -> None:
     file = directory / "manifest.yaml"
     file.write_bytes(content)
     objects = [item for _, item in read_objects([file], recursive=False)]
-    assert with_kubectl_readings(objects) == read_by_kubectl(file)
+    assert objects == read_by_kubectl(file)
 
 
 @pytest.mark.parametrize("name", FILES)

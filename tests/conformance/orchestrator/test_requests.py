@@ -262,15 +262,6 @@ async def test_the_priority_classes_of_the_system_stay(real: RealApiServer, own:
     assert await own.send(deletion) == real.send(deletion)
 
 
-@pytest.mark.parametrize(("user_agent", "kind"), [("kubectl/v1", None), ("decube", "Namespace")])
-async def test_only_our_own_clients_get_the_kind_of_list_items(
-    own: OwnApi, user_agent: str, kind: str | None
-) -> None:
-    """Without it, a released agent writes the values of a Secret to files in base64."""
-    listed = await own.send(Request("GET", "/api/v1/namespaces", user_agent=user_agent))
-    assert listed.item["items"][0].get("kind") == kind
-
-
 async def test_a_patch_cannot_remove_all_metadata(real: RealApiServer, own: OwnApi) -> None:
     """A YAML patch with an empty `metadata:` removed the labels, finalizers and owners."""
     created = Request("POST", MAPS, {"metadata": {"name": "labeled", "labels": {"a": "b"}}})

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 OpenClient = Callable[[], Database]
-T = TypeVar("T")
 
 
 class User(Table):
@@ -192,7 +191,7 @@ class FailingStore(DelegatingStore):
         self.writes = writes
         self.is_executed = is_executed
 
-    async def _call(self, operation: str, call: Callable[[Store], Awaitable[T]]) -> T:
+    async def _call[T](self, operation: str, call: Callable[[Store], Awaitable[T]]) -> T:
         self.writes -= operation == "txn"
         if self.writes <= 0:
             if self.writes == 0 and self.is_executed:

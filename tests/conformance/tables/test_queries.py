@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import msgspec
 import pytest
@@ -28,8 +28,6 @@ if TYPE_CHECKING:
 
     from decube.db import Select
     from decube.store.protocol import Store
-
-T = TypeVar("T")
 
 
 class City(Table):
@@ -168,7 +166,7 @@ class CountingStore(DelegatingStore):
 
     requests = 0
 
-    async def _call(self, operation: str, call: Callable[[Store], Awaitable[T]]) -> T:  # noqa: ARG002
+    async def _call[T](self, operation: str, call: Callable[[Store], Awaitable[T]]) -> T:  # noqa: ARG002
         self.requests += 1
         return await call(self._store)
 

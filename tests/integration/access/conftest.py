@@ -16,4 +16,7 @@ if TYPE_CHECKING:
 @pytest.fixture
 def decube(node: NodeProcess, tmp_path: Path) -> Cli:
     """Return the command line for the node, without a token."""
-    return Cli({"DECUBE_ADDRESS": node.rest_address, "XDG_CONFIG_HOME": str(tmp_path / "config")})
+    return Cli(
+        {"DECUBE_ADDRESS": node.rest_address, "XDG_CONFIG_HOME": str(tmp_path / "config")},
+        reason="the tests begin before access control is on",
+    )

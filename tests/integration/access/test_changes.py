@@ -125,7 +125,10 @@ def test_changed_credentials_get_the_right_response_at_once(tmp_path: Path) -> N
         file.write_text(configuration(issuer))
         with TlsNode(tmp_path, ca, ca.issue("server"), **settings) as node:
             node.ensure_started()
-            admin = Cli({**node.cli().environment, "XDG_CONFIG_HOME": str(tmp_path / "config")})
+            admin = Cli(
+                {**node.cli().environment, "XDG_CONFIG_HOME": str(tmp_path / "config")},
+                reason="only the owner can turn access control on",
+            )
             assert admin("access", "init", "--yes").returncode == 0
             created = admin("access", "tokens", "create", "bob", "-o", "json").stdout
             token = json.loads(created)

@@ -44,13 +44,13 @@ def admin(node: NodeProcess, decube: Cli) -> InnerCli:
     begun = decube("access", "init", "--yes", "--user", "ada")
     assert begun.returncode == 0, begun.stderr
     assert "decube access off" in begun.stderr
-    return InnerCli(decube.environment)
+    return InnerCli(decube.environment, reason="it has the login that `access init` has saved")
 
 
 def user(admin: InnerCli, tmp_path: Path, name: str, *options: str) -> InnerCli:
     """Return the command line of another user, who logs in with a new token."""
     token = admin("access", "tokens", "create", name, *options).stdout
-    cli = InnerCli({**admin.environment, "XDG_CONFIG_HOME": str(tmp_path / name)})
+    cli = admin.with_variables(XDG_CONFIG_HOME=str(tmp_path / name))
     done = cli("login", typed=token)
     assert done.stdout == f"user/{name} logged in\n", done.stderr
     return cli
@@ -109,7 +109,7 @@ def test_the_first_administrator_can_continue_at_once(
     assert (first["user"], first["verb"], first["resource"]) == ("ada", "update", "access")
 
     assert admin("access", "off", "--yes").returncode == 0
-    stranger = InnerCli({**admin.environment, "XDG_CONFIG_HOME": str(tmp_path / "stranger")})
+    stranger = admin.with_variables(XDG_CONFIG_HOME=str(tmp_path / "stranger"))
     assert stranger("pods", "list").returncode == 0
 
 
@@ -264,15 +264,13 @@ def test_executors_get_the_complete_command(admin: InnerCli) -> None:
     assert printed[:4] == ["decube", "executor", "start", "--server"]
     # The token is only for the work of this name.
     assert printed[5:7] == ["--name", "build-1"]
-    user = InnerCli({**admin.environment, "DECUBE_TOKEN": printed[-1]})(
-        "whoami", "-o", "json"
-    ).stdout
+    user = admin.with_variables(DECUBE_TOKEN=printed[-1])("whoami", "-o", "json").stdout
     assert json.loads(user)["groups"] == ["system:executors", "system:authenticated"]
 
 
 def test_a_token_is_typed_without_being_shown(admin: InnerCli, tmp_path: Path) -> None:
     token = admin("access", "tokens", "create", "bob").stdout.strip()
-    bob = InnerCli({**admin.environment, "XDG_CONFIG_HOME": str(tmp_path / "bob")})
+    bob = admin.with_variables(XDG_CONFIG_HOME=str(tmp_path / "bob"))
     code, shown = bob.on_a_terminal("login", typed=f"{token}\n", after="Token for")
     assert code == 0, shown
     assert token not in shown
@@ -292,6 +290,7 @@ def test_the_first_administrator_learns_what_others_prepared(
     assert "tokens from before become valid, for mallory" in said
     assert "view to system:unauthenticated; edit to bob in web" in said
     assert "everybody keeps access to " in said
+    assert "the token expires at " in said
     assert "problems" not in said, "every user may list them, but only with a token"
 
 

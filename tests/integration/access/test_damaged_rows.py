@@ -16,6 +16,8 @@ from tests.support.store.backends import remote
 
 from decube.access.server_secrets import has_key
 from decube.access.state import read_state
+from decube.client.rest import RestClient
+from decube.client.routes import PROBLEMS
 from decube.config.settings import Settings
 from decube.daemon.backends.stores import open_embedded
 from decube.model.access_state import KEY
@@ -26,6 +28,7 @@ if TYPE_CHECKING:
     import pytest
 
 GARBAGE = b"\xffoops"
+REPAIRER = Cli(reason="`store repair` works on the store of a stopped server")
 
 
 async def damage_everything(directory: Path) -> None:
@@ -45,7 +48,10 @@ def test_a_server_starts_closed_on_damaged_rows(tmp_path: Path) -> None:
     with Orchestrator(tmp_path) as node:
         node.ensure_started()
         config = str(tmp_path / "config")
-        decube = InnerCli({"DECUBE_ADDRESS": node.rest_address, "XDG_CONFIG_HOME": config})
+        decube = InnerCli(
+            {"DECUBE_ADDRESS": node.rest_address, "XDG_CONFIG_HOME": config},
+            reason="`store repair` works on the store of a stopped server",
+        )
         job = {"name": "a", "command": ["true"]}
         assert decube("jobs", "create", "-f", "-", typed=json.dumps(job)).returncode == 0
         assert decube("access", "tokens", "create", "bob").returncode == 0
@@ -61,6 +67,9 @@ def test_a_server_starts_closed_on_damaged_rows(tmp_path: Path) -> None:
         assert "/decube/access/control is damaged" in reason
         assert "decube store repair" in reason
         assert httpx2.get(f"{url}/api/v1/pods").status_code == 401
+        problems = RestClient(f"unix:{data}/rest.sock", 60).call("GET", f"{PROBLEMS}?source=rows")
+        assert "clusterroles, " in problems["problems"][0]["message"]
+        assert "the timeline" in problems["problems"][0]["message"]
         node.stop()
 
         repair = ("store", "repair", "--data-dir", str(data))
@@ -99,7 +108,7 @@ async def test_only_the_addresses_of_a_damaged_service_are_released(tmp_path: Pa
         await store.txn(Txn(success=puts))
         await store.close()
 
-        done = Cli()("store", "repair", "--data-dir", str(data), "--yes", "-o", "json")
+        done = REPAIRER("store", "repair", "--data-dir", str(data), "--yes", "-o", "json")
         names = [row["key"].rpartition("/")[2] for row in json.loads(done.stdout)["rows"]]
         assert names == ["a", "10.96.1.1", "10.96.1.1", "30001"]
         node.ensure_started()
@@ -116,13 +125,13 @@ async def test_the_rows_of_an_etcd_are_repaired(
         async with remote(etcd.etcd_address) as store:
             keys = (KEY, b"/decube/access/tokens/a", b"/decube/tables/a", b"/other")
             await store.txn(Txn(success=tuple(Put(key, GARBAGE) for key in keys)))
-            done = Cli()("store", "repair", "--endpoints", etcd.etcd_address, "--yes")
+            done = REPAIRER("store", "repair", "--endpoints", etcd.etcd_address, "--yes")
             assert done.returncode == 0, done.stderr
             assert (await read_state(store))[0].by == "decube store repair"
             left = [row.key async for row in read_all(store, KeyRange.prefix(b"/"))]
             assert left == [KEY, *keys[2:]]
 
             await store.txn(Txn(success=(Put(b"/decube/keyring", GARBAGE),)))
-            kept = Cli()("store", "repair", "--endpoints", etcd.etcd_address, "--yes")
+            kept = REPAIRER("store", "repair", "--endpoints", etcd.etcd_address, "--yes")
             assert (kept.returncode, "--lost-secret keyring" in kept.stderr) == (12, True)
             assert await has_key(store, b"/decube/keyring")

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import subprocess
+from contextlib import asynccontextmanager
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
 import pytest
@@ -12,12 +14,14 @@ from tests.support.access.tls_node import TlsNode
 from tests.support.peers import etcdctl_of
 from tests.support.waiting import wait_until
 
+from decube.access.retired_machines import raise_generation, row_name_of_user
 from decube.access.state import write_state
+from decube.kit.clock import SystemClock
 from decube.model.access_state import AccessState
 from decube.store.remote import RemoteOptions, RemoteStore, TlsOptions
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import AsyncIterator, Iterator
     from pathlib import Path
 
     from tests.support.access.certificates import Pair
@@ -54,18 +58,25 @@ class Port:
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
         return done.stdout + done.stderr
 
+    @asynccontextmanager
+    async def connect(self) -> AsyncIterator[RemoteStore]:
+        """Yield an administrator's client."""
+        pair = self.administrator
+        tls = TlsOptions(ca_file=self.ca.ca_file, cert_file=pair.cert_file, key_file=pair.key_file)
+        store = await RemoteStore.connect(
+            RemoteOptions(endpoints=(self.node.etcd_address,), tls=tls)
+        )
+        try:
+            yield store
+        finally:
+            await store.close()
+
     def switch(self, *, is_on: bool) -> None:
         """Turn access control on or off, as an administrator."""
 
         async def write() -> None:
-            pair = self.administrator
-            tls = TlsOptions(
-                ca_file=self.ca.ca_file, cert_file=pair.cert_file, key_file=pair.key_file
-            )
-            options = RemoteOptions(endpoints=(self.node.etcd_address,), tls=tls)
-            store = await RemoteStore.connect(options)
-            await write_state(store, AccessState(is_on=is_on, by="ada"))
-            await store.close()
+            async with self.connect() as store:
+                await write_state(store, AccessState(is_on=is_on, by="ada"))
 
         asyncio.run(write())
         # The server's secret follows the state.
@@ -105,6 +116,36 @@ def test_only_administrators_with_a_certificate_use_the_keys_of_objects(port: Po
     assert DENIED in port.etcdctl(None, "get", "/decube/x")
     port.switch(is_on=False)
     assert "2" in port.etcdctl(None, "get", "/decube/x")
+
+
+def test_a_revoked_certificate_loses_its_connections(port: Port, tmp_path: Path) -> None:
+    """The port checked only the CA. A server's certificate stays valid whatever its name."""
+    gone = port.ca.issue("eve", begin=-timedelta(hours=1), server=False, groups=("system:masters",))
+    host = port.ca.issue("bob", begin=-timedelta(hours=1))
+    log = tmp_path / "watch.log"
+    port.switch(is_on=True)
+
+    def puts(user: Pair) -> bool:
+        return "OK" in port.etcdctl(user, "--command-timeout=2s", "put", "/x", user.cert_file.stem)
+
+    async def revoke(*users: str) -> None:
+        before_s = int(SystemClock().unix_s()) - 1800
+        async with port.connect() as store:
+            for user in users:
+                await raise_generation(store, row_name_of_user(user), before_s)
+
+    command = port.command(gone, "watch", "/x")
+    with log.open("w") as output, subprocess.Popen(command, stdout=output, stderr=output) as watch:
+        try:
+            wait_until(lambda: puts(gone) and "eve" in log.read_text(), "the watch shows a key")
+            asyncio.run(revoke("bob", "eve"))
+            wait_until(lambda: not puts(gone), "the certificate is rejected")
+            wait_until(lambda: puts(host), "one that names a host is accepted")
+            renewed = port.ca.issue("eve", server=False)
+            wait_until(lambda: puts(renewed), "a later certificate is accepted")
+        finally:
+            watch.terminate()
+    assert "bob" not in log.read_text()
 
 
 def test_a_running_watch_ends_when_access_control_is_turned_on(port: Port, tmp_path: Path) -> None:

@@ -49,10 +49,15 @@ PREFIXES: Final = {
     "access": "guarded",
     "alerts": "guarded",
     "cluster": "guarded",
+    "deployments": "guarded",
+    "drains": "guarded",
     "envtest": "guarded",
     "executors": "commands",
+    "failovers": "guarded",
     "finished-runs": "guarded",
     "images": "guarded",
+    "backup-copies": "guarded",
+    "backup-location": "guarded",
     "backups": "guarded",
     "job-revisions": "guarded",
     "job-secrets": "commands",
@@ -61,11 +66,13 @@ PREFIXES: Final = {
     "jobs-server-secret": "guarded",
     "keyring": "guarded",
     "keyring-handover": "guarded",
+    "known-executors": "guarded",
     "kubernetes": "objects",
     "last-run-write": "guarded",
     "leader": "guarded",
     "lease-names": "open",
     "leases": "open",
+    "location-writers": "guarded",
     "locks": "open",
     "machine-plan": "guarded",
     "migration": "open",
@@ -75,10 +82,12 @@ PREFIXES: Final = {
     "octavius-executors": "guarded",
     "pods": "pods",
     "restore-in-progress": "open",
+    "revision-digests": "guarded",
     "run-index": "guarded",
     "run-keys": "guarded",
     "run-slots": "guarded",
     "runs": "commands",
+    "saved-secrets": "guarded",
     "schedules": "commands",
     "shared-secrets": "guarded",
     "job-scripts": "guarded",
@@ -235,7 +244,7 @@ async def port(request: pytest.FixtureRequest, certificates: Certificates) -> As
         store, address = await serve(backend, mode, certificates, stack)
         # Only the strongest secret identifies a server.
         values = (SECRET.encode(), b"weaker", b"weaker")
-        await store.txn(Txn(success=tuple(map(Put, mode.secrets, values))))
+        await store.txn(Txn(success=tuple(map(Put, mode.secrets, values, strict=False))))
         plain, administrator, developer = (
             stack.enter_context(certificates.channel(address, client))
             for client in (None, certificates.administrator, certificates.developer)

@@ -194,7 +194,7 @@ def test_an_executor_of_octavius_has_only_the_labels_of_its_token(
     """It continues any session of its name that looks like one of Octavius."""
     admin.call("POST", "/api/v1/jobs", body=MIGRATE | {"command": [], "image_name": "migrate"})
     plain = token_of(decube, "old")
-    claim = {"instance": "octavius", "labels": {"env": "production"}}
+    claim = {"instance": "octavius", "runtime": "kubernetes", "labels": {"env": "production"}}
     client_with(admin, plain).call("POST", "/api/v1/executors/old/sessions", body=claim)
     granted = token_of(decube, "old", "--label", "env=production")
     admin.call("POST", "/api/v1/runs", body={"job": "migrate"})

@@ -54,7 +54,7 @@ async def test_init_says_whether_the_etcd_below_is_open(
     with NodeProcess(tmp_path, **options) as node:
         node.ensure_started()
         settings = {"DECUBE_ADDRESS": node.rest_address, "XDG_CONFIG_HOME": str(tmp_path)}
-        decube = Cli(settings)
+        decube = Cli(settings, reason="only the owner can turn access control on")
         begun = decube("access", "init", "--yes")
         assert begun.returncode == 0, begun.stderr
         assert "access control has no effect for those who reach the etcd" in begun.stderr

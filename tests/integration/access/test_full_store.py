@@ -9,11 +9,13 @@ from itertools import count
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.access.secured import laptop, owner_of, printed_login, secure, succeed
+from tests.support.access.secured import secure, succeed
 from tests.support.cli import Cli
 from tests.support.node import EtcdProcess, NodeProcess
+from tests.support.orchestrator.server import Orchestrator
 from tests.support.replication.replicas import Replicas
 from tests.support.replication.three_machines import ClusteredServer, call_rest, free_peer_port
+from tests.support.users import as_owner, logged_in
 from tests.support.waiting import wait_until
 
 from decube.client.rest import RestClient
@@ -35,7 +37,11 @@ def user_of(server: NodeProcess, name: str) -> Callable[..., str]:
     home = {"XDG_CONFIG_HOME": str(server.directory / name)}
 
     def run(*arguments: str, code: int = 0, typed: str = "") -> str:
-        done = Cli({**home, "DECUBE_ADDRESS": server.rest_address})(*arguments, typed=typed)
+        cli = Cli(
+            {**home, "DECUBE_ADDRESS": server.rest_address},
+            reason="the tests turn access control on, and log in themselves",
+        )
+        done = cli(*arguments, typed=typed)
         assert done.returncode == code, done.stderr
         return done.stdout.strip()
 
@@ -117,7 +123,65 @@ def test_only_administrators_grow_or_maintain_a_full_store(tmp_path: Path) -> No
         ada("access", "off", "--yes")
 
 
-def test_a_token_that_a_full_etcd_rejects_can_be_revoked(tmp_path: Path) -> None:
+@pytest.mark.parametrize("backend", ["embedded", pytest.param("etcd", marks=pytest.mark.slow)])
+def test_access_is_withdrawn_on_a_full_store(tmp_path: Path, backend: str) -> None:
+    """Only tokens could be revoked, so the users of a role kept it."""
+    with ExitStack() as stack:
+        settings = QUOTA
+        if backend == "etcd":
+            quota = f"--quota-backend-bytes={QUOTA_BYTES}"
+            etcd = stack.enter_context(EtcdProcess(tmp_path, quota, version="3.4"))
+            etcd.ensure_started()
+            settings = {
+                "DECUBE_STORE_BACKEND": backend,
+                "DECUBE_STORE_ENDPOINTS": etcd.etcd_address,
+                "DECUBE_CLUSTER_SECRET": "s" * 40,
+            }
+        (tmp_path / "server").mkdir()
+        server = stack.enter_context(Orchestrator(tmp_path / "server", **settings))
+        server.ensure_started()
+        ada = user_of(server, "ada")
+        token = ada("access", "init", "--yes")
+        for user in ("bob", "eve"):
+            ada("access", "grant", "edit", "--user", user)
+        server.kubectl(
+            "create", "rolebinding", "team", "--clusterrole=edit", "--user=ann", "--user=joe"
+        )
+        server.kubectl("create", "role", "reader", "--verb=*", "--resource=secrets")
+        server.kubectl("create", "rolebinding", "reader", "--role=reader", "--user=kim")
+        fill(server, token)
+
+        def patch(name: str, change: object, *, is_ok: bool = True) -> str:
+            return server.kubectl("patch", name, "-p", json.dumps(change), is_ok=is_ok)
+
+        def reading(*verbs: str) -> object:
+            return {"rules": [{"apiGroups": [""], "resources": ["secrets"], "verbs": verbs}]}
+
+        ada("access", "revoke", "edit", "--user", "bob")
+        patch("rolebinding/team", {"subjects": [{"kind": "User", "name": "ann"}]})
+        patch("role/reader", reading("get", "watch"))
+        assert "space exceeded" in patch("role/reader", reading("list"), is_ok=False)
+        ada("access", "grant", "edit", "--user", "bob", code=EXHAUSTED)
+        for user, is_allowed in {"bob": False, "joe": False, "kim": False, "eve": True}.items():
+            server.kubectl("auth", "can-i", "list", "secrets", f"--as={user}", is_ok=is_allowed)
+
+
+@pytest.mark.slow
+def test_a_role_is_revoked_right_after_a_cluster_has_filled(tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        server = start("cluster", tmp_path, stack)
+        ada = user_of(server, "ada")
+        token = ada("access", "init", "--yes")
+        for user in ("bob", "eve"):
+            ada("access", "grant", "edit", "--user", user)
+        fill(server, token)
+        ada("access", "revoke", "edit", "--user", "bob")
+        ada("access", "can-i", "get", "pods", "--as", "bob", code=DENIED)
+        ada("access", "can-i", "get", "pods", "--as", "eve")
+
+
+def test_tokens_and_roles_are_revoked_on_a_full_etcd(tmp_path: Path) -> None:
+    """A role could not be revoked from one of several subjects."""
     with EtcdProcess(tmp_path, f"--quota-backend-bytes={QUOTA_BYTES}") as etcd:
         etcd.ensure_started()
         settings = {"DECUBE_STORE_BACKEND": "etcd", "DECUBE_STORE_ENDPOINTS": etcd.etcd_address}
@@ -126,6 +190,9 @@ def test_a_token_that_a_full_etcd_rejects_can_be_revoked(tmp_path: Path) -> None
             server.ensure_started()
             ada, bob = user_of(server, "ada"), user_of(server, "bob")
             ada("access", "init", "--yes")
+            ada("access", "grant", "edit", "--user", "eve")
+            for user in ("eve", "joe", "kim"):
+                ada("access", "grant", "view", "--user", user)
             alarm = {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": "1"}
             call_rest(f"http://{etcd.etcd_address}/v3/maintenance/alarm", alarm)
             recover = ("access", "recover", "--data-dir", str(server.directory / "data"))
@@ -134,6 +201,15 @@ def test_a_token_that_a_full_etcd_rejects_can_be_revoked(tmp_path: Path) -> None
             assert created["id"] in ada("access", "tokens", "list")
             ada("access", "tokens", "revoke", created["id"])
             bob("whoami", code=UNAUTHENTICATED)
+            ada("access", "revoke", "view", "--user", "eve")
+            ada("access", "can-i", "get", "pods", "--as", "joe")
+            ada("access", "grant", "view", "--user", "eve", code=EXHAUSTED)
+
+            fence = alarm | {"memberID": str(MIGRATION_FENCE.member_id)}
+            call_rest(f"http://{etcd.etcd_address}/v3/maintenance/alarm", fence)
+            ada("access", "revoke", "view", "--user", "joe", code=EXHAUSTED)
+            ada("access", "revoke", "edit", "--user", "eve")
+            ada("access", "can-i", "get", "pods", "--as", "eve", code=DENIED)
 
 
 async def test_a_standby_forwards_maintenance_and_recovers_after_its_promotion(
@@ -181,8 +257,8 @@ def test_a_laptop_diagnoses_and_frees_a_secured_server(tmp_path: Path) -> None:
     with NodeProcess(tmp_path, **QUOTA) as server:
         secure(server)
         server.ensure_started()
-        owner, ada = owner_of(server), laptop(tmp_path / "ada")
-        succeed(ada, *printed_login(owner, "ada", "--group", "system:masters"))
+        owner = as_owner(server, reason="only the owner has a certificate for the etcd port")
+        ada = logged_in(server, "cluster-admin")
         for number in count():
             if owner("kv", "put", f"large/{number}", "x" * 400_000).returncode == EXHAUSTED:
                 break

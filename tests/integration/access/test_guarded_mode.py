@@ -16,6 +16,7 @@ from tests.support.cli import InnerCli
 from tests.support.node import NodeProcess
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.replication.replicas import Replicas
+from tests.support.users import with_token
 from tests.support.waiting import wait_until
 
 from decube.client import tokens
@@ -41,7 +42,10 @@ def client_of(server: NodeProcess, token: str = "") -> RestClient:
 
 def cli_of(server: NodeProcess) -> InnerCli:
     home = str(server.directory / "config")
-    return InnerCli({"DECUBE_ADDRESS": server.rest_address, "XDG_CONFIG_HOME": home})
+    return InnerCli(
+        {"DECUBE_ADDRESS": server.rest_address, "XDG_CONFIG_HOME": home},
+        reason="it compares the owner with others in guarded mode",
+    )
 
 
 def output_of(cli: InnerCli, command: str) -> str:
@@ -68,6 +72,7 @@ def test_the_commands_of_the_owner_need_no_flags(
         tokens.save_token(f"http://{server.rest_address}", "dc_of_an_earlier_server")
 
         snapshot = output_of(cli, "snapshots create -o name")
+        output_of(cli, f"snapshots verify {snapshot}")
         output_of(cli, f"snapshots download {snapshot} {archive}")
         output_of(cli, f"snapshots delete {snapshot} --yes")
         output_of(cli, f"snapshots upload {archive}")
@@ -78,9 +83,9 @@ def test_the_commands_of_the_owner_need_no_flags(
 
         eve = output_of(cli, "access tokens create eve")
         output_of(cli, "access grant view --user eve")
-        as_eve = InnerCli({**cli.environment, "DECUBE_TOKEN": eve})
+        as_eve = with_token(server, eve)
         assert as_eve("snapshots", "restore", snapshot, "--yes").returncode == 11
-        wrong = InnerCli({**cli.environment, "DECUBE_TOKEN": "wrong"})
+        wrong = cli.with_variables(DECUBE_TOKEN="wrong")  # noqa: S106
         assert wrong("access", "tokens", "list").returncode == 10
 
         output_of(cli, "access init --user ada --yes")
@@ -154,7 +159,12 @@ def test_the_mode_follows_the_jobs_of_the_store(node: NodeProcess) -> None:
     stranger, owner = client_of(node), with_local_token(client_of(node))
     planted = stranger.call("POST", TOKENS, body=ADMINISTRATOR)["token"]
     trusted = owner.call("POST", TOKENS, body=ADMINISTRATOR)["token"]
+    stranger.call("POST", SNAPSHOTS, body={"name": "open"})
+    assert stranger.call("POST", f"{SNAPSHOTS}/open/verify")["valid"]
     owner.call("POST", JOBS, body=JOB)
+    for path in (SNAPSHOTS, f"{SNAPSHOTS}/open/verify"):
+        with pytest.raises(Unauthenticated):
+            stranger.call("POST", path)
     assert [status_of(node, TOKENS, token) for token in ("", planted, trusted)] == [401, 401, 200]
     with pytest.raises(Unauthenticated):
         client_of(node, planted).call("PUT", ACCESS, body={"is_on": True})

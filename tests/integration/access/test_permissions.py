@@ -254,9 +254,11 @@ OTHERWISE_TESTED = (
     "jobs approve",
     "jobs reject",
     # They need the orchestrator; test_matrix.py has their routes.
-    *("keyring status", "keyring rotate", "keyring finish"),
+    *("keyring status", "keyring rotate", "keyring finish", "cluster-secret save"),
     # They need it too; tests/integration/backups has their permissions.
     *(name for name in COMMANDS if name.startswith(("backups ", "volumes "))),
+    # And tests/integration/applications/test_variables.py has these.
+    *(name for name in COMMANDS if name.startswith("apps env ")),
     # After a denial, these use the etcd port.
     *("kv get", "kv del", "kv compact", "kv alarm list", "kv alarm disarm"),
 )
@@ -278,6 +280,8 @@ def test_each_command_needs_what_the_table_says(
     job = tmp_path / "job.json"
     job.write_text('{"name": "a", "command": ["true"], "env_vars": {"secrets": [{"name": "KEY"}]}}')
     commands = [name for name in COMMANDS if name not in (*OTHERWISE_TESTED, *LAST)]
+    # A command can ask for the user's team, and goes on if that is denied.
+    optional = {permission_in(text) for text in COMMANDS["whoami"]}
     team.new_entries(node)
     for name in (*commands, *LAST):
         typed = SAMPLES.get(name, name).format(
@@ -303,4 +307,4 @@ def test_each_command_needs_what_the_table_says(
                     for e in entries
                     if e.get("resource")
                 }
-                assert {each.permission for each in done} <= needed, (name, done)
+                assert {each.permission for each in done} <= needed | optional, (name, done)

@@ -12,6 +12,7 @@ import pytest
 from tests.support.cli import Cli
 from tests.support.node import NodeProcess
 from tests.support.store.backends import remote
+from tests.support.users import with_token
 
 from decube.access.state import KEPT_FILE as FILE
 from decube.kit.errors import Exhausted
@@ -38,7 +39,7 @@ def test_a_restore_in_place_keeps_access_control(node: NodeProcess, decube: Cli)
     assert decube("snapshots", "create", "protected").returncode == 0
     decube("access", "tokens", "revoke", token_of(decube, "bob"))
     decube("access", "grant", "view", "--user", "eve")
-    bob = Cli({**decube.environment, "DECUBE_TOKEN": old})
+    bob = with_token(node, old)
 
     for snapshot in ("open", "protected"):
         decube("pods", "create", f"after-{snapshot}")
@@ -61,7 +62,14 @@ async def test_a_restore_that_fills_the_quota_keeps_access_control(tmp_path: Pat
     quota = {"DECUBE_ETCD_QUOTA_BACKEND_BYTES": "4MB", "DECUBE_SNAPSHOT_ENABLED": "false"}
     with NodeProcess(tmp_path, **quota) as node:
         node.ensure_started()
-        decube = Cli({"DECUBE_ADDRESS": node.rest_address, "DECUBE_ENDPOINTS": node.etcd_address})
+        decube = Cli(
+            {
+                "DECUBE_ADDRESS": node.rest_address,
+                "DECUBE_ENDPOINTS": node.etcd_address,
+                "XDG_CONFIG_HOME": str(tmp_path / "config"),
+            },
+            reason="the test begins before access control is on",
+        )
         async with remote(node.etcd_address) as store:
             with pytest.raises(Exhausted):
                 await fill(store)
@@ -147,7 +155,7 @@ def test_a_snapshot_with_access_control_fills_another_server(
         filled = decube(*source, "--to-endpoint", other.etcd_address)
         assert filled.returncode == 0, filled.stderr
         assert decube("kv", "get", "/decube/x", "--endpoints", other.etcd_address).returncode != 0
-        bob = Cli({"DECUBE_ADDRESS": other.rest_address, "DECUBE_TOKEN": token})
+        bob = with_token(other, token)
         assert bob("pods", "list", "-o", "name").stdout == "pod/a\n"
 
 

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.access.secured import laptop, owner_of, printed_login, secure, succeed
-from tests.support.cli import Cli
+from tests.support.access.secured import laptop, printed_login, secure, succeed
+from tests.support.cli import InnerCli
 from tools.servers import NodeProcess
 
 from decube.cli.kv.target import EtcdTarget
@@ -32,6 +32,12 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
         secure(process)
         process.ensure_started()
         yield process
+
+
+def owner_of(server: NodeProcess) -> InnerCli:
+    home, data = str(server.directory / "home"), server.environment["DECUBE_NODE_DATA_DIR"]
+    environment = {"DECUBE_NODE_DATA_DIR": data, "XDG_CONFIG_HOME": home, "KUBECONFIG": ""}
+    return InnerCli(environment, reason="it is about what the owner can do without options")
 
 
 def ca_of(server: NodeProcess) -> Path:
@@ -114,6 +120,24 @@ def test_the_printed_command_logs_a_colleague_in(server: NodeProcess, tmp_path: 
     assert not list((tmp_path / "decube/authorities").iterdir())
 
 
+def test_a_login_reads_the_ingress_ca(server: NodeProcess, tmp_path: Path) -> None:
+    """The Ingress CA and ACME's path were only on the Kubernetes port, so a login got 404."""
+    cai = laptop(tmp_path)
+    succeed(cai, *printed_login(owner_of(server), "cai"))
+    assert succeed(cai, "https", "ca") == succeed(owner_of(server), "https", "ca")
+
+
+def test_a_login_learns_another_server_of_its_cluster(server: NodeProcess, tmp_path: Path) -> None:
+    """A login from before the cluster grew was useless once its only server was gone."""
+    bea, file = laptop(tmp_path), tmp_path / "decube/logins.json"
+    succeed(bea, *printed_login(owner_of(server), "bea"))
+    name = json.loads(file.read_text())["current"]
+    file.write_text(json.dumps({"current": name, "servers": {name: ["https://127.0.0.1:1"]}}))
+    assert "`decube login --address URL` adds one" in bea("whoami").stderr
+    succeed(bea, "login", "--address", name.replace("127.0.0.1", "localhost"))
+    assert succeed(bea, "whoami", "-o", "name") == "user/bea\n"
+
+
 @pytest.mark.parametrize(
     ("fingerprint", "error"), [("0" * 64, "does not have the CA"), ("abc", "64 hexadecimal")]
 )
@@ -138,7 +162,7 @@ def test_the_printed_command_registers_an_executor(server: NodeProcess, tmp_path
     created = owner_of(server)("access", "tokens", "create", "--executor", "build-1")
     assert "other machines cannot use" in created.stderr
     options = shlex.split(created.stdout)[3:]
-    succeed(Cli(laptop(tmp_path).environment), "executor", "register", *options)
+    succeed(laptop(tmp_path).in_own_process(), "executor", "register", *options)
 
 
 @pytest.mark.parametrize(

@@ -31,14 +31,17 @@ def protected(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]
 def admin(protected: NodeProcess) -> InnerCli:
     """Return the command line of the first administrator."""
     config = protected.directory / "config"
-    decube = InnerCli({"DECUBE_ADDRESS": protected.rest_address, "XDG_CONFIG_HOME": str(config)})
+    decube = InnerCli(
+        {"DECUBE_ADDRESS": protected.rest_address, "XDG_CONFIG_HOME": str(config)},
+        reason="only the owner can turn access control on",
+    )
     assert decube("access", "init", "--yes", "--user", "ada").returncode == 0
     return decube
 
 
 def as_user(cli: InnerCli, token: str) -> InnerCli:
     """Return the command line of a client with a token."""
-    return InnerCli({**cli.environment, "DECUBE_TOKEN": token})
+    return cli.with_variables(DECUBE_TOKEN=token)
 
 
 def created(cli: InnerCli, *options: str) -> dict[str, Any]:
@@ -133,7 +136,7 @@ def test_no_signed_tokens_without_access_control(node: NodeProcess, decube: Cli)
 
 def test_the_owner_gets_a_signed_token(admin: InnerCli, protected: NodeProcess) -> None:
     socket: Path = protected.directory / "data" / "rest.sock"
-    owner = InnerCli({**admin.environment, "DECUBE_ADDRESS": f"unix:{socket}"})
+    owner = admin.with_variables(DECUBE_ADDRESS=f"unix:{socket}")
     short = created(owner, "--signed", "--service", "backup")
     identity = as_user(admin, short["token"])("whoami", "-o", "json").stdout
     assert json.loads(identity)["groups"] == ["system:services", "system:authenticated"]

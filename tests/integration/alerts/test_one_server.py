@@ -127,7 +127,9 @@ def test_a_failing_scheduled_backup_causes_one_mail_and_one_when_resolved(tmp_pa
         assert received.wait_for("Resolved")["In-Reply-To"] == mail["Message-ID"]
         assert "Succeeded" in backups.phases().values()
         subject = "Backup default/default"
-        assert received.subjects() == [f"Error: {subject}", f"Resolved: {subject}"]
+        # Another alert asks for a copy of the cluster secret, since backups now depend on it.
+        subjects = [text for text in received.subjects() if "ClusterSecret" not in text]
+        assert subjects == [f"Error: {subject}", f"Resolved: {subject}"]
 
 
 def test_a_finding_of_doctor_about_the_machine_is_sent(tmp_path: Path) -> None:

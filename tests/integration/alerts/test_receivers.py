@@ -94,7 +94,8 @@ def test_only_the_owner_of_an_open_server_manages_receivers(node: NodeProcess) -
     client.token = "wrong"  # noqa: S105 - none
     with pytest.raises(Unauthenticated):
         client.call("GET", ALERT_RECEIVERS)
-    owner = InnerCli({"DECUBE_ADDRESS": node.rest_address, "HOME": str(node.directory)})
+    environment = {"DECUBE_ADDRESS": node.rest_address, "HOME": str(node.directory)}
+    owner = InnerCli(environment, reason="the subject is a server without access control")
     assert owner("alerts", "receivers", "list").returncode == 0
 
 
@@ -129,6 +130,10 @@ def test_chat_webhook_and_heartbeat_with_a_failing_receiver(
         page.get_by_role("row", name="error AlertReceiver hook").wait_for()
         page.get_by_role("cell", name="<b>moved</b>").wait_for()
         assert accessibility_problems(page) == []
+        page.set_viewport_size({"width": 360, "height": 640})
+        page.get_by_role("link", name="AlertReceiver hook").wait_for()
+        firing = page.get_by_role("region", name="Firing")
+        assert firing.evaluate("(table) => table.scrollWidth <= table.clientWidth")
     run(node, "alerts", "silences", "remove", listed(node, "silences")[0]["id"])
 
     hooks.failing.clear()

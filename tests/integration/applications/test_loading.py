@@ -11,7 +11,7 @@ import pytest
 from tests.support.cli import InnerCli
 from tests.support.tools import ROOT, require
 
-from decube.applications.keys import rule_of
+from decube.applications.compose.keys import rule_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -29,7 +29,7 @@ def _in_a_project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def deploy(files: dict[str, str | bytes], *arguments: str) -> subprocess.CompletedProcess[str]:
     for name, content in files.items():
         Path(name).write_bytes(content.encode() if isinstance(content, str) else content)
-    cli = InnerCli({"PATH": str(require("decube-compose").parent)})
+    cli = InnerCli({"PATH": str(require("decube-compose").parent)}, reason="it needs no server")
     return cli("deploy", "--dry-run", "-o", "json", *arguments)
 
 
@@ -59,8 +59,17 @@ def test_variables_overrides_profiles_and_extends_are_resolved() -> None:
         ({"compose.yaml": "services: {a: {image: a, deploy: {x-decube: {a: b}}}}"}, "move it to"),
         ({"compose.yaml": WEB + "\nx-decube: {domain: a}"}, "unknown field `domain`"),
         ({"compose.yaml": WEB, ".env": "TAG=2".encode("utf-16")}, "UTF-16"),
+        ({"compose.yaml": WEB, ".env": "# é\nTAG=é".encode("latin-1")}, "line 2 of"),
         ({"compose.yaml": WEB, ".env": "A=1\rTAG=2\r"}, "CR alone"),
         ({"compose.yaml": WEB, ".env": 'TAG="hunter2'}, "unterminated"),
+        ({"compose.yaml": "services: {a: {image: a, env_file: e}}", "e": "A=1\rB=2"}, "CR alone"),
+        ({"compose.yaml": "services: {a: {image: a, env_file: e}}"}, "the variables of e"),
+        ({"compose.yaml": "services:\n\tweb: {}"}, "a tab is used for indentation"),
+        ({"compose.yaml": f"```yaml\n{WEB}\n```"}, "a line with ``` is not YAML"),
+        ({"compose.yaml": f"{WEB}\nx-decube: {'[' * 5000}{']' * 5000}"}, "nested too deeply"),
+        ({"compose.yaml": "services: {a: {image: a, depends_on: [a]}}"}, "cycle detected: a -> a"),
+        ({"compose.yaml": "services: {a: {image: a, depends_on: [b]}}"}, 'undefined service "b"'),
+        ({"compose.yaml": "services: {a: {image: a, networks: [b]}}"}, "undefined network b"),
     ],
 )
 def test_a_wrong_file_is_an_error_with_its_cause(files: Json, message: str) -> None:
@@ -68,6 +77,20 @@ def test_a_wrong_file_is_an_error_with_its_cause(files: Json, message: str) -> N
     assert (done.returncode != 0, done.stdout) == (True, "")
     assert message in done.stderr
     assert "hunter2" not in done.stderr
+
+
+def test_many_dependencies_take_no_exponential_time() -> None:
+    names = [f"s{number}" for number in range(40)]
+    services = {name: {"image": "a", "depends_on": names[:i]} for i, name in enumerate(names)}
+    assert len(containers(deploy({"compose.yaml": json.dumps({"services": services})}))) == 40
+
+
+@pytest.mark.slow
+def test_variables_that_double_reach_a_limit() -> None:
+    """The loader took all memory, and the error was Go's stack."""
+    lines = [f"V{number + 1}=${{V{number}}}${{V{number}}}" for number in range(40)]
+    done = deploy({"compose.yaml": WEB, ".env": "\n".join(["V0=" + "x" * 1000, *lines])})
+    assert "the project is too large once its variables are filled in" in done.stderr
 
 
 def test_services_and_volumes_have_their_own_options() -> None:
@@ -93,7 +116,8 @@ def test_a_lone_dockerfile_is_served_at_the_port_of_its_last_stage() -> None:
 
 def test_without_a_loader_the_error_says_what_to_install() -> None:
     Path("compose.yaml").write_text(WEB)
-    assert "docker-compose-plugin" in InnerCli({"PATH": "/absent"})("deploy").stderr
+    cli = InnerCli({"PATH": "/absent"}, reason="it fails before it asks a server")
+    assert "docker-compose-plugin" in cli("deploy").stderr
 
 
 def test_every_key_of_the_specification_has_a_verdict() -> None:
@@ -117,7 +141,8 @@ def test_every_key_of_the_specification_has_a_verdict() -> None:
                 yield from missing(child, path)
 
     # The loader moves these old forms to `name`.
-    moved = {f"{section}.external.name" for section in ("volumes", "secrets", "configs")}
+    sections = ("networks", "volumes", "secrets", "configs")
+    moved = {f"{section}.external.name" for section in sections}
     assert set(missing(schema, "")) == moved
 
 

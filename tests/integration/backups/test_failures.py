@@ -64,6 +64,21 @@ def test_a_claim_that_is_being_deleted_comes_back(cluster: Cluster) -> None:
     assert (Application(cluster, "rescued").files() / "file").read_text() == "precious"
 
 
+def test_a_restore_waits_for_a_claim_that_is_going(cluster: Cluster) -> None:
+    """Directly after `apps remove --volumes` it failed with "restore again when it is gone"."""
+    app = Application(cluster, "going").start()
+    (app.files() / "file").write_text("precious")
+    app.backups.run("create")
+    app.kubectl("delete", "pvc", "data", "--wait=false")
+    started = app.backups.run("restore", "--no-wait")["id"]
+    wait_until(lambda: app.backups.run("show", started)["attempts"], "the start")
+    app.kubectl("delete", "pod", "db")
+    wait_until(lambda: app.backups.run("show", started)["finished_at"], "the end", 60)
+    assert app.backups.run("show", started)["phase"] == "Succeeded"
+    app.wait_until_ready()
+    assert (app.files() / "file").read_text() == "precious"
+
+
 def test_single_files_do_not_stand_for_a_lost_volume(cluster: Cluster) -> None:
     """The claim came back with only these files, and a new claim ignored --to-path."""
     app = Application(cluster, "paths").start()
@@ -135,7 +150,7 @@ def test_a_repeated_restore_keeps_files_that_a_pod_has_used(cluster: Cluster) ->
     app.backups.run("create")
     pack = max(app.repository().glob("data/*/*"), key=lambda path: path.stat().st_size)
     pack.write_bytes((content := pack.read_bytes())[::-1])
-    restore = ("restore", "--to-namespace", "target")
+    restore = ("restore", "--to-namespace", "target", "--start")
     assert "has failed" in app.backups.error(*restore)
     decube(cluster, "snapshots", "create", "waiting")
     pack.write_bytes(content)

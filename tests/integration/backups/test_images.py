@@ -13,6 +13,7 @@ from tests.support.orchestrator.backups import Backups, restic_on_path
 from tests.support.orchestrator.image_archives import Images, write_docker_archive
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.orchestrator.teams import Teams
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 from tools.servers import EtcdProcess
 
@@ -100,6 +101,16 @@ def test_a_copy_gets_its_own_images_within_its_quota(teams: Teams) -> None:
     assert copied.partition("@")[2] not in original
 
 
+def test_a_scratch_copy_leaves_no_image(teams: Teams) -> None:
+    server, root = teams.server, teams.add_ordinary_namespace("rehearsed")
+    deploy(server, "rehearsed", b"rehearsed")
+    server.kubectl("-n", "rehearsed", "scale", "deployment/web", "--replicas=1")
+    backups_of(root).run("create")
+    failed = backups_of(root).run("verify", "--restore", "--ready-timeout=1s", is_ok=False)
+    assert failed["errors"][0] == "not ready after 1 s: deployment/web"  # There is no node.
+    assert "decube-verify" not in teams.run("images", "list", "-A")
+
+
 def test_a_restore_pushes_as_its_user(teams: Teams) -> None:
     server, root = teams.server, teams.add_ordinary_namespace("limited")
     image, layer = deploy(server, "limited", b"limited"), digest_of(b"limited")[7:]
@@ -176,6 +187,10 @@ def test_another_leader_restores_the_images_that_the_first_had_to_fetch(tmp_path
         first.ensure_started()
         wait_for_copies("shop")
         wait_until(lambda: backups.phases()[backup["id"]] == "Succeeded", "its backup", 60)
+        # For a few seconds, the leader does not ask a server that has failed to respond.
+        verify = ("backups", "verify", backup["id"], "-n", "shop")
+        user = logged_in(third, "edit")
+        wait_until(lambda: user(*verify).returncode == 0, "the leader reads it", 60)
         backups.run("restore", backup["id"], "--to-namespace", "copy")
         wait_for_copies("copy")
         assert ready(third, "copy") == [deployed(third, "copy")]

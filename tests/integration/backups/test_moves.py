@@ -2,24 +2,32 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import subprocess
 import threading
+from contextlib import closing
 from random import Random  # noqa: TID251 - with a seed
 from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.integration.backups.test_volumes import describe, fill
 from tests.integration.containers.test_local_volumes import decube
-from tests.support.cli import Cli
 from tests.support.nodes.machines import cluster_of_machines, cut_power, deployment, restore_power
 from tests.support.orchestrator.backups import restic_on_path
 from tests.support.orchestrator.moves import Writer
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 
 from decube.access.permissions import GROUP
 from decube.backups.types import BACKUPS_PATH
+from decube.client.kubernetes.client import KubernetesClient
+from decube.client.kubernetes.kubeconfig import load_client_config
+from decube.drains.preview import preview_drain
+from decube.drains.steps import NodeDrain
+from decube.drains.types import DrainProgress, DrainRequest
+from decube.kit.clock import SystemClock
 from decube.kube.local_volumes import MOVING
 
 if TYPE_CHECKING:
@@ -84,7 +92,7 @@ def test_a_backup_spans_the_nodes_of_its_namespace(db: Writer) -> None:
     assert nodes.items() < {(volume["name"], volume["node"]) for volume in backup["volumes"]}
 
     copy = f"{db.namespace}-copy"
-    restored = db.backups.run("restore", "--to-namespace", copy)["volumes"]
+    restored = db.backups.run("restore", "--to-namespace", copy, "--start")["volumes"]
     assert nodes.items() < {(volume["name"], volume["node"]) for volume in restored}
     db.cluster.kubectl("-n", copy, "rollout", "status", "statefulset/db")
     for pod in ("db-0", "db-1"):
@@ -128,6 +136,33 @@ def test_a_snapshot_from_during_a_move_deletes_no_files(db: Writer) -> None:
 
 
 @pytest.mark.slow
+def test_a_drain_awaits_a_move_of_its_volumes_and_does_not_repeat_it(db: Writer) -> None:
+    """It failed while that move ran, and afterwards it moved the volumes off their new node."""
+    source, target = (agent.directory.name for agent in db.agents())
+    request, saved = DrainRequest(move_volumes=True), list[DrainProgress]()
+
+    async def save(progress: DrainProgress) -> None:
+        saved.append(progress)
+        if len(saved) == 2:  # The drain has cordoned the node, and has met the other move.
+            db.kubectl("delete", "pdb", "db")
+
+    async def drain_beside_a_move() -> None:
+        with closing(KubernetesClient(load_client_config(db.cluster.kubeconfig))) as api:
+            preview = await preview_drain(api, source, request)
+            db.kubectl("create", "pdb", "db", "--selector=app=db", "--min-available=1")
+            db.succeed(*MOVE, "--no-wait")
+            drain = NodeDrain(api, source, request, save, SystemClock())
+            await drain.run(DrainProgress(moves=preview.moves))
+
+    try:
+        asyncio.run(drain_beside_a_move())
+    finally:
+        db.succeed("drain", source, "--undo")
+    assert (len(saved[1].moves), saved[-1].moves) == (1, ())
+    assert {volume["node"] for volume in listed(db) if volume["status"] == "Bound"} == {target}
+
+
+@pytest.mark.slow
 def test_drain_moves_volumes_on_request(db: Writer) -> None:
     source, target = (agent.directory.name for agent in db.agents())
     db.kubectl("create", "pdb", "db", "--selector=app=db", "--min-available=1")
@@ -151,8 +186,8 @@ def test_drain_moves_volumes_on_request(db: Writer) -> None:
     assert "--move-volumes" in db.decube("drain", target).stderr
     db.succeed("drain", target, "--undo")
     db.assert_nothing_is_lost()
-    drain = ("drain", target, "--kubeconfig", str(db.cluster.kubeconfig))
-    code, shown = Cli({}).on_a_terminal(*drain, typed="y\n", after="[y/N]")
+    admin = logged_in(db.cluster, "cluster-admin")
+    code, shown = admin.on_a_terminal("drain", target, typed="y\n", after="[y/N]")
     db.succeed("drain", target, "--undo")
     assert (code, f"from {target} to {source}" in shown) == (0, True), shown
     db.assert_nothing_is_lost()
@@ -213,7 +248,7 @@ def test_a_full_target_stops_no_pod(db: Writer) -> None:
     pod = db.kubectl("get", "pod", "db-0", "-o", "jsonpath={.metadata.uid}")
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "small", storage], check=True)
     try:
-        assert "MiB of free space, but needs 2 MiB" in db.fail(*MOVE)
+        assert "the move needs 2.0 MiB, but the disk of" in db.fail(*MOVE)
     finally:
         subprocess.run(["umount", storage], check=True)
     assert db.kubectl("get", "pod", "db-0", "-o", "jsonpath={.metadata.uid}") == pod
@@ -244,12 +279,7 @@ def test_no_kill_loses_a_write(db: Writer) -> None:
 def test_a_lost_node_s_volumes_come_back(db: Writer) -> None:
     lost, old = db.agents()[0], db.files()
     name, recover = lost.directory.name, f"decube volumes recover --from {lost.directory.name}"
-    doctor = (
-        "--data-dir",
-        str(db.cluster.directory / "data"),
-        "--address",
-        db.cluster.rest_address,
-    )
+    admin = logged_in(db.cluster, "cluster-admin")
     (old / "saved").touch()
     backup = db.backups.run("create")["id"]
     assert all(volume["last_backup"] for volume in listed(db))
@@ -260,9 +290,7 @@ def test_a_lost_node_s_volumes_come_back(db: Writer) -> None:
         assert "volumes recover" in db.fail(*MOVE)
         db.kubectl("delete", "pod", "db-0", "--wait=false")  # as its eviction does later
         assert recover in db.decube("why", "statefulset/db").stdout
-        assert db.cluster.network is not None
-        with db.cluster.network.entered():  # The REST port is on its loopback address.
-            assert recover in " ".join(Cli({})("doctor", *doctor).stdout.split())
+        assert recover in " ".join(admin("doctor").stdout.split())
         assert "--yes" in db.fail("volumes", "recover", "data-db-0")
         output = db.succeed("volumes", "recover", "--from", name, "--yes")
         assert f" old, from the backup {backup}" in output

@@ -11,6 +11,7 @@ import pytest
 from tests.support.orchestrator.backups import Backups, restic_on_path
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.orchestrator.teams import Teams
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 from tools.permission_tables import COMMANDS, permission_in
 from tools.servers import EtcdProcess
@@ -77,7 +78,8 @@ def test_a_restore_grants_no_rights(teams: Teams) -> None:
     assert root.create(kinds.ROLE_BINDINGS, "revoked", roleRef=role, subjects=subjects).is_ok
     backups_of(green).run("create")
     assert root.delete(kinds.ROLE_BINDINGS, "revoked").is_ok
-    restore = backups_of(green).run("restore", is_ok=False)
+    assert backups_of(green).run("restore")["held_back"] == ["rolebinding/revoked"]
+    restore = backups_of(green).run("restore", "--object=rolebinding/revoked", is_ok=False)
     assert (restore["phase"], len(restore["errors"])) == ("Partial", 1)
     assert restore["errors"][0].startswith("rolebinding revoked")
     assert root.get(kinds.ROLE_BINDINGS, "revoked")["kind"] == "Status"
@@ -129,11 +131,14 @@ def test_a_restored_namespace_has_its_schedule_again(teams: Teams) -> None:
     backups.run("schedule", "@yearly")
     backups.run("create")
     teams.server.kubectl("delete", "namespace", "lost")
-    backups_of(teams.root, "lost").run("restore")
+    assert backups_of(teams.root, "lost").run("restore")["held_back"] == []
     assert "@yearly" in backups.text("schedule")
 
 
-@pytest.mark.parametrize("name", [name for name in COMMANDS if name.startswith("backups ")])
+# test_location.py has the commands that change the whole cluster.
+@pytest.mark.parametrize(
+    "name", [name for name in COMMANDS if name.startswith("backups ") and "location" not in name]
+)
 def test_a_command_needs_no_more_than_the_manual_lists(teams: Teams, name: str) -> None:
     user = name.replace(" --", "-").replace(" ", "-").lower()
     root = teams.add_ordinary_namespace(user)
@@ -275,10 +280,8 @@ def test_without_a_shared_location_servers_read_the_backups_of_others(tmp_path: 
         assert (old["server"], new["server"]) == ("a", "b")
         backups.run("verify", new["id"])
         first.ensure_started()
-        options = ("--kubeconfig", str(second.kubeconfig))
-        wait_until(
-            lambda: not backups.cli("backups", "list", *options).stderr, "the other server", 60
-        )
+        viewer = logged_in(second, "view")
+        wait_until(lambda: not viewer("backups", "list").stderr, "the other server", 60)
         wait_until(lambda: backups.phases()[old["id"]] == "Succeeded", "its backup", 60)
         backups.run("restore", old["id"], "--to-namespace", "copy")
         assert "settings" in second.kubectl("get", "configmaps", "-n", "copy")

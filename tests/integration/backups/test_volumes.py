@@ -13,6 +13,7 @@ from tests.support.nodes.agent import Agent, Cluster, cluster_of_one
 from tests.support.nodes.containerd import IMAGE, private_containerd
 from tests.support.orchestrator.backups import Backups, restic_on_path
 from tests.support.tools import require
+from tests.support.users import as_owner, logged_in, with_token
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -119,14 +120,22 @@ def test_a_namespace_a_volume_and_files_come_back(cluster: Cluster, tmp_path: Pa
 
     backups.run("restore", "--to-namespace", "copy")
     copy = Application(cluster, "copy")
+    copy.backups.text("start")
     copy.wait_until_ready()
     restored = describe(copy.files())
     assert restored.pop("paused")  # It was saved between the hooks.
     assert restored == original
     assert "aHVudGVyMg==" in copy.kubectl("get", "secret", "password", "-o", "json")
 
+    # A restore into its own namespace needs only `edit` there.
+    owner = as_owner(cluster, reason="somebody has to create the token")
+    owner.succeed("access", "grant", "edit", "--user", "developer", "-n", "shop")
+    token = owner.succeed("access", "tokens", "create", "developer").strip()
+    may_restore = ("access", "can-i", "create", "pods", "-n", "shop")
+    wait_until(lambda: with_token(cluster, token)(*may_restore).returncode == 0, "the role applies")
+    backups = Backups(cluster, "shop", token)
     (files / "sub [1]" / "file").write_text("two")
-    path = ("restore", "--volume", "data", "--path", "sub [1]/file")
+    path = ("restore", "--volume", "Data", "--path", "sub [1]/file")  # as Compose may name it
     assert "exists" in backups.error(*path)
     assert "link is a file or a link" in backups.error(*path, "--to-path", "link/created")
     backups.run(*path, "--to-path", "old/file")
@@ -138,9 +147,16 @@ def test_a_namespace_a_volume_and_files_come_back(cluster: Cluster, tmp_path: Pa
     shop.wait_until_ready()
     assert shop.kubectl("exec", "db", "--", "cat", "/data/hard") == "one"
     assert not (files / "old").exists()
+    user, access = logged_in(cluster, "edit"), ("-n", "shop")
+    listing = ("volumes", "list", "--deleted", "-o", "name", *access)
+    wait_until(lambda: user(*listing).stdout, "the replaced files can be undeleted")
+    assert user("volumes", "undelete", "data", "--claim", "before", *access).returncode == 0
+    assert (shop.files("before") / "old" / "file").read_text() == "one"
+    shop.kubectl("delete", "pvc", "before")
 
     secret = cluster.directory / "data" / "cluster-secret.key"
-    password = backups.cli("backups", "password", "shop", "--secret-file", str(secret)).stdout
+    owner = as_owner(cluster, reason="it reads the cluster secret")
+    password = owner("backups", "password", "shop", "--secret-file", str(secret)).stdout
     restic = (require("restic"), "--no-cache", "--no-lock", "-r", str(shop.repository()))
     dump = (*restic, "dump", backup["volumes"][0]["snapshot"], "/volume/hard")
     variables = {"RESTIC_PASSWORD": password.strip(), "TMPDIR": str(tmp_path)}

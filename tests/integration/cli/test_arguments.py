@@ -9,6 +9,8 @@ from base64 import b64decode
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.users import logged_in
+lazy from tests.support.node import NodeProcess
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -41,16 +43,17 @@ def test_leases_run_passes_any_bytes_to_its_command(cli: Cli) -> None:
     assert (done.returncode, done.stdout.split()) == (0, ["62", "61", "64", "ff"]), done.stderr
 
 
-def test_paths_can_be_any_bytes(cli: Cli, tmp_path: Path) -> None:
+def test_paths_can_be_any_bytes(cli: Cli, running: NodeProcess, tmp_path: Path) -> None:
     file = tmp_path / NOT_UTF8
     file.write_text("name: of-bytes\n")
     assert cli("pods", "create", "-f", str(file)).returncode == 0
     snapshot = cli("snapshots", "create", "-o", "name").stdout.strip()
+    admin = logged_in(running, "cluster-admin")
     archive = tmp_path / f"archive-{NOT_UTF8}"
     done = subprocess.run(
         [cli.program(), "snapshots", "download", snapshot, archive],
         # Python's default in most locales, but not in the C locale of many containers.
-        env={**os.environ, **cli.environment, "PYTHONIOENCODING": "utf-8:strict"},
+        env={**os.environ, **admin.environment, "PYTHONIOENCODING": "utf-8:strict"},
         capture_output=True,
         check=False,
         timeout=60,

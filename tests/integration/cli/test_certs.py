@@ -14,18 +14,20 @@ from tests.support.tools import require
 if TYPE_CHECKING:
     from pathlib import Path
 
+decube = Cli(reason="`decube certs` needs no server")
+
 
 @pytest.fixture
 def certs(tmp_path: Path) -> Path:
     """Create a CA; return its directory."""
     directory = tmp_path / "certs"
-    done = Cli()("certs", "init", "--dir", str(directory))
+    done = decube("certs", "init", "--dir", str(directory))
     assert done.returncode == 0, done.stderr
     return directory
 
 
 def issue(directory: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
-    return Cli()("certs", "issue", "--dir", str(directory), *arguments)
+    return decube("certs", "issue", "--dir", str(directory), *arguments)
 
 
 def is_valid_for(directory: Path, name: str, purpose: str, *options: str) -> bool:
@@ -68,7 +70,7 @@ def test_only_the_owner_reads_keys_and_only_force_replaces_files(certs: Path) ->
     }
     for again in (
         issue(certs, "--name", "a", "--client"),
-        Cli()("certs", "init", "--dir", str(certs)),
+        decube("certs", "init", "--dir", str(certs)),
     ):
         assert again.returncode == 4
         assert "exists already" in again.stderr
@@ -117,7 +119,7 @@ def test_inspect_prints_all_certificates_of_a_file(certs: Path) -> None:
     issue(certs, "--name", "node-1", "--host", "a.test,10.0.0.1", "--valid-for", "90d")
     both = certs / "chain.pem"
     both.write_bytes((certs / "node-1.pem").read_bytes() + (certs / "ca.pem").read_bytes())
-    leaf, ca = json.loads(Cli()("certs", "inspect", str(both), "-o", "json").stdout)
+    leaf, ca = json.loads(decube("certs", "inspect", str(both), "-o", "json").stdout)
     assert (leaf["subject"], leaf["issuer"]) == ("CN=node-1", "CN=DeCube CA")
     assert leaf["names"] == ["a.test", "10.0.0.1"]
     assert leaf["days_left"] in (89, 90)
@@ -125,7 +127,7 @@ def test_inspect_prints_all_certificates_of_a_file(certs: Path) -> None:
         assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", moment), moment
     assert leaf["purposes"] == ["server"]
     assert (leaf["is_ca"], ca["is_ca"]) == (False, True)
-    table = Cli()("certs", "inspect", str(certs / "node-1.pem")).stdout
+    table = decube("certs", "inspect", str(certs / "node-1.pem")).stdout
     assert "a.test, 10.0.0.1" in table
 
 
@@ -139,14 +141,14 @@ def test_inspect_prints_all_certificates_of_a_file(certs: Path) -> None:
 def test_inspect_reports_missing_files_and_unreachable_servers(
     target: str, code: int, message: str
 ) -> None:
-    done = Cli()("certs", "inspect", target)
+    done = decube("certs", "inspect", target)
     assert done.returncode == code
     assert message in done.stderr
     assert "--address" not in done.stderr
 
 
 def test_inspect_of_a_key_does_not_print_it(certs: Path) -> None:
-    done = Cli()("certs", "inspect", str(certs / "ca.key"))
+    done = decube("certs", "inspect", str(certs / "ca.key"))
     assert done.returncode == 2
     assert "the file contains a private key, not a certificate" in done.stderr
     assert "PRIVATE" not in done.stdout + done.stderr
@@ -155,7 +157,7 @@ def test_inspect_of_a_key_does_not_print_it(certs: Path) -> None:
 def test_a_client_certificate_names_the_groups_of_its_user(certs: Path) -> None:
     groups = ("--group", "system:masters", "--group", "developers")
     assert issue(certs, "--name", "ada", "--client", *groups).returncode == 0
-    shown = Cli()("certs", "inspect", str(certs / "ada.pem"), "-o", "json").stdout
+    shown = decube("certs", "inspect", str(certs / "ada.pem"), "-o", "json").stdout
     assert json.loads(shown)[0]["subject"] == "CN=ada,O=developers,O=system:masters"
     rejected = issue(certs, "--name", "node-1", "--host", "a.test", *groups)
     assert (rejected.returncode, "add --client" in rejected.stderr) == (2, True)

@@ -7,6 +7,8 @@ import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.users import logged_in
+lazy from tests.support.node import NodeProcess
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -27,11 +29,11 @@ complete_line() {
 
 
 @pytest.fixture(scope="module")
-def cli_with_names(cli: Cli) -> Cli:
+def cli_with_names(cli: Cli, running: NodeProcess) -> Cli:
     cli("pods", "create", "web-1")
     cli("pods", "create", "db-1", "-n", "prod")
     cli("snapshots", "create", "be$fore; up")
-    return cli
+    return logged_in(running, "view")
 
 
 def run_shell(cli: Cli, *command: str) -> list[str]:

@@ -14,6 +14,7 @@ from tests.support.cli import Cli, InnerCli
 from tests.support.network.loopback_only import LoopbackOnly
 from tests.support.network.shell import shell
 from tests.support.node import NodeProcess
+from tests.support.users import as_owner
 from tests.support.waiting import wait_until
 
 from decube.cli.doctor.discovery import NODE_FILE, _startup_of_server
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 MAIL_PASSWORD, BUCKET_KEY = "planted-mail-password", "planted-bucket-key"
+ON_THE_MACHINE = "these checks read the files and the firewall of the server's machine"
 
 
 @pytest.fixture(scope="module")
@@ -33,8 +35,8 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
     (directory / "config.yaml").write_text(
         "orchestrator: {enabled: true, address: '127.0.0.1:0'}\n"
         f"logging: {{output: {directory / 'server.log'}}}\n"
-        "jobs:\n  notifications:\n    mail_server: smtp://127.0.0.1\n    mail_username: decube\n"
-        f"    mail_password: {MAIL_PASSWORD}\n"
+        "notifications:\n  mail_server: smtp://127.0.0.1\n  mail_username: decube\n"
+        f"  mail_password: {MAIL_PASSWORD}\n"
     )
     (directory / "config.yaml").chmod(0o600)
     with NodeProcess(directory, DECUBE_CONFIG=str(directory / "config.yaml")) as process:
@@ -45,7 +47,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
 def doctor(server: NodeProcess, *arguments: str) -> tuple[int, dict[str, list[dict[str, Any]]]]:
     """Return the exit code, and the findings of each check."""
     files = ("--data-dir", server.directory / "data", "--config", server.directory / "config.yaml")
-    cli = Cli({"AWS_SECRET_ACCESS_KEY": BUCKET_KEY})
+    cli = Cli({"AWS_SECRET_ACCESS_KEY": BUCKET_KEY}, reason=ON_THE_MACHINE)
     done = cli("doctor", *map(str, files), "-o", "json", *arguments)
     findings: dict[str, list[dict[str, Any]]] = {}
     for finding in json.loads(done.stdout)["findings"]:
@@ -56,14 +58,12 @@ def doctor(server: NodeProcess, *arguments: str) -> tuple[int, dict[str, list[di
 
 
 def owner(server: NodeProcess) -> InnerCli:
-    return InnerCli({"DECUBE_ADDRESS": f"unix:{server.directory}/data/rest.sock"})
+    return as_owner(server, reason="it prepares the files that `doctor` inspects")
 
 
 def apply(server: NodeProcess, manifest: dict[str, Any]) -> None:
-    kubeconfig = str(server.directory / "data/kubernetes/kubeconfig")
     text = json.dumps({"apiVersion": "v1", **manifest})
-    done = InnerCli()("apply", "--kubeconfig", kubeconfig, "-f", "-", typed=text)
-    assert done.returncode == 0, done.stderr
+    owner(server).succeed("apply", "-f", "-", typed=text)
 
 
 def test_a_healthy_server_has_only_warnings(server: NodeProcess) -> None:
@@ -90,7 +90,9 @@ def test_closed_ports_of_a_server_are_found_with_their_remedy(tmp_path: Path) ->
     options = ("--data-dir", str(tmp_path), "--config", str(config), "-o", "json")
 
     def check() -> dict[str, str]:
-        (finding,) = json.loads(Cli()("doctor", "network/ports", *options).stdout)["findings"]
+        (finding,) = json.loads(
+            Cli(reason=ON_THE_MACHINE)("doctor", "network/ports", *options).stdout
+        )["findings"]
         return finding
 
     with closing(LoopbackOnly()) as network, network.entered():
@@ -110,7 +112,8 @@ def test_the_servers_of_a_login_are_checked(
         closed.bind(("127.0.0.1", 0))
         port = closed.getsockname()[1]
         save_login(Login(url := f"https://127.0.0.1:{port}", (url,)), "")
-        cli = Cli({"XDG_CONFIG_HOME": str(tmp_path), "DECUBE_NODE_DATA_DIR": str(tmp_path)})
+        environment = {"XDG_CONFIG_HOME": str(tmp_path), "DECUBE_NODE_DATA_DIR": str(tmp_path)}
+        cli = Cli(environment, reason="the server of this login is gone")
         done = cli("doctor", "network/servers")
     assert (done.returncode, f"on {port} (REST API)" in done.stdout) == (7, True), done.stdout
 
@@ -171,9 +174,11 @@ def test_a_wrong_and_readable_secret_is_found_with_and_without_the_server(
 
 
 def test_unknown_checks_and_directories_are_rejected(tmp_path: Path) -> None:
-    done = Cli()("doctor", "netwrk", "--data-dir", str(tmp_path))
+    done = Cli(reason=ON_THE_MACHINE)("doctor", "netwrk", "--data-dir", str(tmp_path))
     assert (done.returncode, "machine, network" in done.stderr) == (2, True)
-    assert Cli()("doctor", "--data-dir", str(tmp_path / "none")).returncode == 3
+    assert (
+        Cli(reason=ON_THE_MACHINE)("doctor", "--data-dir", str(tmp_path / "none")).returncode == 3
+    )
 
 
 def test_a_snapshot_of_another_store_is_no_backup(tmp_path: Path) -> None:

@@ -16,6 +16,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
+decube = Cli(reason="the command writes a data directory, and needs no server")
+
 
 def etcdctl(address: str, *arguments: str) -> str:
     command = [peer("etcdctl"), f"--endpoints={address}", *arguments]
@@ -34,7 +36,7 @@ def snapshot(tmp_path: Path, fresh_etcd: Callable[[], str]) -> Path:
 
 def test_a_server_starts_on_a_snapshot_of_etcd(snapshot: Path, node: NodeProcess) -> None:
     data = node.directory / "data"
-    done = Cli()("snapshots", "restore", "--from-etcd", str(snapshot), "--data-dir", str(data))
+    done = decube("snapshots", "restore", "--from-etcd", str(snapshot), "--data-dir", str(data))
     assert done.returncode == 0, done.stderr
     assert done.stdout.splitlines()[:3] == [
         f"{snapshot} restored",
@@ -60,12 +62,12 @@ def test_the_cluster_secret_is_checked_and_saved(tmp_path: Path) -> None:
         etcdctl(etcd.etcd_address, "snapshot", "save", str(file))
     old = data.rename(tmp_path / "old")
     for secret, reason in ((tmp_path / "absent.key", "absent.key"), (wrong, "--lost-secret")):
-        done = Cli()(*restore, "--secret-file", str(secret))
+        done = decube(*restore, "--secret-file", str(secret))
         assert reason in done.stderr
         assert not data.exists()
     lost = re.findall(r"--lost-secret[ =](\w+)", done.stderr)
-    assert "default/db" in Cli()(*restore, "--lost-secret", *lost, "--dry-run").stdout
-    done = Cli()(*restore, "--secret-file", str(old / "cluster-secret.key"))
+    assert "default/db" in decube(*restore, "--lost-secret", *lost, "--dry-run").stdout
+    done = decube(*restore, "--secret-file", str(old / "cluster-secret.key"))
     assert done.returncode == 0, done.stderr
     with Orchestrator(tmp_path) as server:
         server.ensure_started()
@@ -83,7 +85,7 @@ def test_files_that_are_not_etcds_leave_no_directory(snapshot: Path, tmp_path: P
     ):
         file = tmp_path / "damaged"
         file.write_bytes(damaged)
-        done = Cli()("snapshots", "restore", "--from-etcd", str(file), "--data-dir", str(new))
+        done = decube("snapshots", "restore", "--from-etcd", str(file), "--data-dir", str(new))
         assert (done.returncode, reason in done.stderr) == (code, True), done.stderr
         # Without a checksum, this advice would cut off a part of the database.
         assert ("truncate --size" in done.stderr) is ("SHA-256" in reason)
@@ -97,12 +99,12 @@ def test_a_snapshot_that_etcdutl_changed_can_be_used_without_its_checksum(
     """The error only called it damaged."""
     subprocess.run([peer("etcdutl"), "hashkv", str(snapshot)], check=True, capture_output=True)
     command = ("snapshots", "restore", "--from-etcd", str(snapshot), "--data-dir")
-    done = Cli()(*command, str(tmp_path / "new"))
+    done = decube(*command, str(tmp_path / "new"))
     assert done.returncode == 12
     assert "truncate --size=-32" in done.stderr
     with snapshot.open("r+b") as file:
         file.truncate(snapshot.stat().st_size - 32)
-    done = Cli()(*command, str(tmp_path / "new"))
+    done = decube(*command, str(tmp_path / "new"))
     assert done.returncode == 0, done.stderr
 
 
@@ -112,7 +114,7 @@ def test_the_database_of_a_running_etcd_is_rejected(tmp_path: Path) -> None:
     try:
         file = tmp_path / "etcd" / "member" / "snap" / "db"
         new = tmp_path / "new"
-        done = Cli()("snapshots", "restore", "--from-etcd", str(file), "--data-dir", str(new))
+        done = decube("snapshots", "restore", "--from-etcd", str(file), "--data-dir", str(new))
     finally:
         etcd.kill()
     assert done.returncode != 0
@@ -130,6 +132,6 @@ def test_the_database_of_a_running_etcd_is_rejected(tmp_path: Path) -> None:
     ],
 )
 def test_options_that_do_not_fit_are_named(options: list[str], named: str) -> None:
-    done = Cli()("snapshots", "restore", "--from-etcd", "file", *options)
+    done = decube("snapshots", "restore", "--from-etcd", "file", *options)
     assert done.returncode == 2
     assert named in done.stderr

@@ -8,12 +8,16 @@ from typing import TYPE_CHECKING
 from tests.support.cli import InnerCli
 from tests.support.node import NodeProcess
 from tests.support.replication.replicas import lone_standby
+from tests.support.users import as_owner, logged_in, turn_on_access_control
 
 from decube.kit.clock import SystemClock
 
 if TYPE_CHECKING:
     import subprocess
     from pathlib import Path
+
+ON_THE_FILES = "`restore --from` works on the files of the server's machine"
+NO_PRIMARY = "a standby without a primary cannot create a token"
 
 
 def hint_of(done: subprocess.CompletedProcess[str]) -> str:
@@ -38,7 +42,7 @@ def test_the_hint_after_a_restore_in_place_does_not_suggest_an_earlier_revision(
     """The hint suggested `--to-revision 2`, which drops the acknowledged writes after it."""
     with NodeProcess(tmp_path) as node:
         node.ensure_started()
-        cli = InnerCli({"DECUBE_ADDRESS": f"http://{node.rest_address}"})
+        cli = as_owner(node, reason=ON_THE_FILES)
         cli("kv", "put", "a", "1")
         assert cli("snapshots", "create", "first").returncode == 0
         cli("kv", "put", "b", "2")
@@ -71,7 +75,7 @@ def test_if_the_log_ends_before_the_requested_time_the_hint_restores_all_of_it(
 ) -> None:
     with NodeProcess(tmp_path) as node:
         node.ensure_started()
-        cli = InnerCli({"DECUBE_ADDRESS": f"http://{node.rest_address}"})
+        cli = as_owner(node, reason=ON_THE_FILES)
         assert cli("snapshots", "create").returncode == 0
         cli("kv", "put", "a", "1")
         node.stop()
@@ -87,7 +91,7 @@ def test_if_the_log_ends_before_the_requested_time_the_hint_restores_all_of_it(
 def test_a_standby_without_a_primary_suggests_commands_that_work(tmp_path: Path) -> None:
     """The hint suggested the leader, but there was none."""
     with lone_standby(tmp_path) as standby:
-        cli = InnerCli({"DECUBE_ADDRESS": f"http://{standby.rest_address}"})
+        cli = InnerCli({"DECUBE_ADDRESS": f"http://{standby.rest_address}"}, reason=NO_PRIMARY)
         done = cli("pods", "list")
         assert done.returncode == 8, done.stderr
         commands = suggested_commands(hint_of(done))
@@ -101,7 +105,9 @@ def test_the_status_of_a_standby_blames_its_missing_primary(tmp_path: Path) -> N
     with lone_standby(
         tmp_path, DECUBE_ORCHESTRATOR_ENABLED="true", DECUBE_ORCHESTRATOR_ADDRESS="127.0.0.1:0"
     ) as standby:
-        done = InnerCli({"DECUBE_ADDRESS": f"http://{standby.rest_address}"})("status")
+        done = InnerCli({"DECUBE_ADDRESS": f"http://{standby.rest_address}"}, reason=NO_PRIMARY)(
+            "status"
+        )
     assert re.search("nodes +unknown: the primary is not connected", done.stdout), done.stdout
 
 
@@ -109,7 +115,8 @@ def test_a_snapshots_name_is_accepted_instead_of_its_id(tmp_path: Path) -> None:
     """`snapshots restore NAME` did not accept the name that the list shows."""
     with NodeProcess(tmp_path) as node:
         node.ensure_started()
-        cli = InnerCli({"DECUBE_ADDRESS": f"http://{node.rest_address}"})
+        turn_on_access_control(node)
+        cli = logged_in(node, "cluster-admin")
         for name in ("one", "two", "two"):
             assert cli("snapshots", "create", name).returncode == 0
         for command in (["get"], ["verify"], ["restore", "--yes"]):
@@ -123,7 +130,7 @@ def test_a_snapshots_name_is_accepted_instead_of_its_id(tmp_path: Path) -> None:
         absent = cli("snapshots", "get", "two")
         assert absent.returncode == 3
         assert [cli(*command).returncode for command in suggested_commands(hint_of(absent))] == [0]
-        directory = str(tmp_path / "data")
+        directory, cli = str(tmp_path / "data"), InnerCli(reason=ON_THE_FILES)
         for target, typed in (
             ("a", ["--from", f"{directory}/one"]),
             ("b", ["one", "--from", directory]),
@@ -139,7 +146,8 @@ def test_a_snapshots_name_is_accepted_instead_of_its_id(tmp_path: Path) -> None:
 def test_a_leases_name_is_accepted_instead_of_its_id(tmp_path: Path) -> None:
     with NodeProcess(tmp_path) as node:
         node.ensure_started()
-        cli = InnerCli({"DECUBE_ADDRESS": f"http://{node.rest_address}"})
+        turn_on_access_control(node)
+        cli = logged_in(node, "edit")
         cli("leases", "create", "me", "--name", "leader", "--ttl", "1h")
         for command in ("get", "renew", "delete"):
             assert cli("leases", command, "leader").returncode == 0
@@ -150,7 +158,9 @@ def test_a_leases_name_is_accepted_instead_of_its_id(tmp_path: Path) -> None:
 def test_a_restore_from_a_downloaded_file_says_to_unpack_it(tmp_path: Path) -> None:
     (file := tmp_path / "backup.tar").touch()
     new = str(tmp_path / "new")
-    done = InnerCli({})("snapshots", "restore", "--from", str(file), "--data-dir", new)
+    done = InnerCli(reason=ON_THE_FILES)(
+        "snapshots", "restore", "--from", str(file), "--data-dir", new
+    )
     assert (done.returncode, "tar -C snapshots" in hint_of(done)) == (2, True)
     # `decube install --restore` shows this hint too, and has no such flag.
     assert "`decube snapshots restore --from-etcd`" in hint_of(done)

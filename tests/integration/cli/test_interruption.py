@@ -11,6 +11,7 @@ import sys
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.cli import press_ctrl_c
 
 from decube.cli.main import run
 
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
 
     from tests.support.cli import Cli
 
+pytestmark = pytest.mark.role("admin")
 PROGRAM = """
 import os, pathlib, signal, threading
 from decube.cli.terminal.confirmation import confirm
@@ -77,7 +79,7 @@ def test_commands_receive_signals_when_the_tests_run_in_the_background(cli: Cli)
     with cli.start("pods", "watch") as watch:
         assert watch.stdout is not None
         watch.stdout.readline()
-        watch.send_signal(signal.SIGINT)
+        press_ctrl_c(watch)
         assert watch.wait(30) == 130
 
 
@@ -89,7 +91,8 @@ def test_the_hint_after_an_interrupted_snapshot_names_it(
     def interrupt(*_: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setenv("DECUBE_ADDRESS", cli.environment["DECUBE_ADDRESS"])
+    for name, value in cli.environment.items():
+        monkeypatch.setenv(name, value)
     # Not in the pause between polls: the first one can find the snapshot complete.
     monkeypatch.setattr("decube.cli.snapshots.commands.wait_until_completed", interrupt)
     assert run(["snapshots", "create", "interrupted"]) == 130

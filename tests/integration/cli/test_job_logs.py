@@ -9,18 +9,17 @@ import subprocess
 from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
-from tests.support.cli import Cli
 from tests.support.jobs.logs import RUN, store_run
 from tests.support.network.tcp_proxy import TcpProxy
+from tests.support.users import logged_in, turn_on_access_control
 from tests.support.waiting import WAIT_S_MAX, wait_until
+lazy from tests.support.cli import Cli
 
 from decube.cli.jobs import log_stream
 from decube.cli.jobs.logs import follow_to_end
 from decube.client.rest import RestClient, Upload
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from tests.support.node import NodeProcess
 
 ID = str(RUN)
@@ -32,8 +31,7 @@ class Executor(NamedTuple):
     node: NodeProcess
 
     def append(self, attempt: int, offset: int, content: bytes, *, end: bool = False) -> None:
-        client = RestClient(self.node.rest_address, 30)
-        client.token = (self.node.directory / "data" / "local-token").read_text().strip()
+        client = RestClient(f"unix:{self.node.directory}/data/rest.sock", 30)
         path = f"/api/v1/runs/{ID}/log?attempt={attempt}&offset={offset}&end={end}"
         client.upload(path, Upload([content], len(content), "application/octet-stream"))
 
@@ -46,8 +44,9 @@ async def executor(node: NodeProcess) -> Executor:
 
 
 @pytest.fixture
-def decube(node: NodeProcess, tmp_path: Path) -> Cli:
-    return Cli({"DECUBE_ADDRESS": node.rest_address, "XDG_CONFIG_HOME": str(tmp_path / "config")})
+def decube(executor: Executor) -> Cli:
+    turn_on_access_control(executor.node)
+    return logged_in(executor.node, "view")
 
 
 def followed(decube: Cli) -> subprocess.Popen[str]:

@@ -9,12 +9,15 @@ from typing import TYPE_CHECKING
 import pytest
 import yaml
 from tests.support.cli import InnerCli
+from tests.support.node import NodeProcess
+from tests.support.users import logged_in, role_of
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
     from pathlib import Path
 
-    from tests.support.node import NodeProcess
 
+pytestmark = pytest.mark.role("admin")
 METADATA = {
     "name": "hello-friend",
     "description": "Greets a friend",
@@ -30,11 +33,9 @@ METADATA = {
 
 
 @pytest.fixture
-def decube(running: NodeProcess, tmp_path: Path) -> InnerCli:
-    """Return the command line of the server's owner, on a server without jobs."""
-    cli = InnerCli(
-        {"DECUBE_ADDRESS": running.rest_address, "XDG_CONFIG_HOME": str(tmp_path / "config")}
-    )
+def decube(running: NodeProcess, request: pytest.FixtureRequest) -> InnerCli:
+    """Return a user of a server without jobs."""
+    cli = logged_in(running, role_of(request))
     names = cli("jobs", "list", "-o", "name").stdout.split()
     if names:
         assert cli("jobs", "delete", *names).returncode == 0
@@ -85,7 +86,7 @@ def test_describe_shows_every_setting_of_a_job(decube: InnerCli) -> None:
         "Command: true",
         "Requires: zone=a",
         "Timeout seconds: no limit",
-        "On lost: retry",
+        "On lost: fail",
         "Retries: max=2, exit_codes=[3, 4]",
         "Outputs: A, B",
         "Notify: type=mail, to=ops@example.test, when=failure",
@@ -237,6 +238,7 @@ def test_several_runs_are_separate_yaml_documents(decube: InnerCli, metadata: Pa
         ("access apply -f -", "{kind: Role, metadata: {name: ''}}", 2, "name is required"),
     ],
 )
+@pytest.mark.role("cluster-admin")
 def test_odd_input_is_explained(
     decube: InnerCli, command: str, typed: str, code: int, message: str
 ) -> None:
@@ -247,6 +249,7 @@ def test_odd_input_is_explained(
     assert (done.returncode, message in done.stderr) == (code, True), done.stderr
 
 
+@pytest.mark.role("cluster-admin")
 def test_a_token_for_less_than_a_second_expires(decube: InnerCli) -> None:
     """The time was rounded to 0, which means never."""
     create = ("access", "tokens", "create", "ada", "-o", "json")
@@ -287,7 +290,7 @@ def test_a_misspelled_state_is_rejected(decube: InnerCli) -> None:
 
 
 def test_a_timeout_above_a_day_is_lowered(tmp_path: Path) -> None:
-    decube = InnerCli({"XDG_CONFIG_HOME": str(tmp_path)})
+    decube = InnerCli({"XDG_CONFIG_HOME": str(tmp_path)}, reason="it needs no server")
     done = decube("jobs", "config", "--cp-host", "127.0.0.1:1", "--time-out", "100000")
     assert (done.returncode, "lowered to a day" in done.stderr) == (0, True)
     assert "SECS: 86400" in (tmp_path / "decube" / "octavius_client.yaml").read_text()
@@ -311,11 +314,19 @@ def test_the_forms_of_an_earlier_release_work_with_warnings(
         assert warning in done.stderr
 
 
+@pytest.fixture(scope="module")
+def open_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
+    """Start a server without access control, whose jobs are only for its owner."""
+    with NodeProcess(tmp_path_factory.mktemp("open")) as process:
+        process.ensure_started()
+        yield process
+
+
 def test_the_client_file_of_octavius_selects_the_server(
-    running: NodeProcess, tmp_path: Path
+    open_node: NodeProcess, tmp_path: Path
 ) -> None:
-    decube = InnerCli({"XDG_CONFIG_HOME": str(tmp_path)})
-    arguments = ("jobs", "config", "--cp-host", running.rest_address, "--time-out", "5")
+    decube = InnerCli({"XDG_CONFIG_HOME": str(tmp_path)}, reason="Octavius has no login")
+    arguments = ("jobs", "config", "--cp-host", open_node.rest_address, "--time-out", "5")
     done = decube(*arguments)
     assert done.stdout == "Octavius client configured successfully.\n"
     assert decube("jobs", "list").returncode == 0
@@ -328,30 +339,28 @@ def test_the_client_file_of_octavius_selects_the_server(
     missing = decube("jobs", "list")
     assert missing.returncode == 2
     assert "mandatory config CP_HOST is missing" in missing.stderr
-    decube.environment["CP_HOST"] = running.rest_address
+    decube.environment["CP_HOST"] = open_node.rest_address
     assert decube("jobs", "list").returncode == 0
 
 
-def test_a_given_token_is_the_one_that_is_sent(
-    decube: InnerCli, running: NodeProcess, tmp_path: Path
-) -> None:
+def test_a_given_token_is_the_one_that_is_sent(open_node: NodeProcess, tmp_path: Path) -> None:
     """The owner's commands ignored it, and used the token in the data directory."""
+    decube = InnerCli(
+        {"DECUBE_ADDRESS": open_node.rest_address, "XDG_CONFIG_HOME": str(tmp_path / "config")},
+        reason="it is about the owner's token",
+    )
     file = tmp_path / "token"
     file.write_text("wrong")
     rejected = decube("jobs", "list", "--token-file", str(file))
     assert rejected.returncode == 10
     assert "leave out --token-file, DECUBE_TOKEN or ACCESS_TOKEN" in rejected.stderr
-    assert (
-        InnerCli({**decube.environment, "DECUBE_TOKEN": "wrong"})("jobs", "list").returncode == 10
-    )
-    octavius = InnerCli(
-        {**decube.environment, "CP_HOST": running.rest_address, "ACCESS_TOKEN": "wrong"}
-    )
+    assert decube.with_variables(DECUBE_TOKEN=file.read_text())("jobs", "list").returncode == 10
+    octavius = decube.with_variables(CP_HOST=open_node.rest_address, ACCESS_TOKEN=file.read_text())
     del octavius.environment["DECUBE_ADDRESS"]
     assert octavius("jobs", "list").returncode == 10
     octavius.environment |= {"ACCESS_TOKEN": "two\nlines"}
     assert "ACCESS_TOKEN has no token, or more than one" in octavius("jobs", "list").stderr
-    octavius.environment["ACCESS_TOKEN"] = (running.directory / "data/local-token").read_text()
+    octavius.environment["ACCESS_TOKEN"] = (open_node.directory / "data/local-token").read_text()
     assert octavius("jobs", "list").returncode == 0
 
 

@@ -8,10 +8,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.integration.cli.test_completion import BASH, run_shell
-from tests.support.cli import Cli
 from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.users import executor_login, logged_in, turn_on_access_control
 from tests.support.waiting import wait_until
+lazy from tests.support.cli import Cli
 
 from decube.cli.completion_candidates import completion_candidates
 
@@ -83,11 +84,12 @@ def decube(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cli]:
     directory = tmp_path_factory.mktemp("completion")
     with Orchestrator(directory) as node:
         node.ensure_started()
-        cli = Cli({"DECUBE_ADDRESS": node.rest_address, "HOME": str(directory)})
+        turn_on_access_control(node)
+        cli = logged_in(node, "admin")
         (file := directory / "job.json").write_text(json.dumps(JOB))
         executor = ExecutorProcess(directory / "executor", node.rest_address)
         executor.name = "web1"
-        executor.start("--label", "zone=a")
+        executor.start("--label", "zone=a", *executor_login(node, executor.name))
         try:
             for line in (
                 f"create -f {file}",
@@ -97,7 +99,7 @@ def decube(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cli]:
             ):
                 assert cli("jobs", *line.split()).returncode == 0
             wait_until(lambda: "web1" in cli("jobs", "machines", "deploy").stdout, "an executor")
-            yield cli
+            yield logged_in(node, "edit")
         finally:
             executor.close()
 
@@ -115,7 +117,8 @@ def test_every_command_has_candidates(
     decube: Cli, expected: dict[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Only a few commands completed the name of a job, and `jobs run` was not among them."""
-    monkeypatch.setenv("DECUBE_ADDRESS", decube.environment["DECUBE_ADDRESS"])
+    for name, value in decube.environment.items():
+        monkeypatch.setenv(name, value)
     monkeypatch.setattr("decube.cli.completion_candidates.TIMEOUT_S", 30.0)
     found = {
         line: " ".join(word for word, _ in completion_candidates(["jobs", *line.split()]))

@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 import json
-import signal
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.cli import Cli
+from tests.support.cli import Cli, press_ctrl_c
 from tests.support.network.http_server import responding, send
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from http.server import BaseHTTPRequestHandler
 
+NO_USERS = "the server is a script of responses, and has no users"
 RUN = "1885410008447066321"
 LOG = {
     "decube-log-attempt": "1",
@@ -54,7 +54,7 @@ def server(*, finished_at: str = "now", **errors: list[str]) -> Iterator[Cli]:
     paths = {"log": f"/api/v1/runs/{RUN}/log", "run": f"/api/v1/runs/{RUN}"}
     found = Server({paths[name]: one for name, one in errors.items()}, finished_at)
     with responding(found.respond) as address:
-        yield Cli({"DECUBE_ADDRESS": address})
+        yield Cli({"DECUBE_ADDRESS": address}, reason=NO_USERS)
 
 
 @pytest.mark.parametrize("errors", [{}, {"log": ["unavailable"]}, {"run": ["unavailable"]}])
@@ -94,7 +94,7 @@ def test_ctrl_c_says_that_the_run_continues() -> None:
     with server(finished_at="") as decube, decube.start("jobs", "run", "hello", "-w") as command:
         assert command.stdout is not None
         assert command.stdout.readline() == "done\n"
-        command.send_signal(signal.SIGINT)
+        press_ctrl_c(command)
         _, errors = command.communicate(timeout=30)
     assert command.returncode == 130
     assert f"run {RUN} continues\n  `decube jobs logs {RUN} -f` follows it" in errors
@@ -120,6 +120,6 @@ class WaitingServer(Server):
 def test_a_reason_that_is_found_later_is_reported() -> None:
     """A run without the value of its secret waited in silence."""
     with responding(WaitingServer().respond) as address:
-        done = Cli({"DECUBE_ADDRESS": address})("jobs", "run", "hello", "-w")
+        done = Cli({"DECUBE_ADDRESS": address}, reason=NO_USERS)("jobs", "run", "hello", "-w")
     assert "it waits: secret KEY has no value" in done.stderr
     assert done.returncode == 9

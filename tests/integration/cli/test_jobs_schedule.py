@@ -18,6 +18,8 @@ if TYPE_CHECKING:
     from http.server import BaseHTTPRequestHandler
     from pathlib import Path
 
+pytestmark = pytest.mark.role("admin")
+
 
 @pytest.fixture(scope="module")
 def job(cli: Cli, tmp_path_factory: pytest.TempPathFactory) -> str:
@@ -149,7 +151,8 @@ def test_a_job_is_deleted_on_a_server_without_triggers() -> None:
             send(request, b'{"error": {"code": "unknown_route", "message": "no route"}}', 404)
 
     with responding(respond) as address:
-        deleted = Cli({"DECUBE_ADDRESS": address})("jobs", "delete", "report")
+        cli = Cli({"DECUBE_ADDRESS": address}, reason="this stand-in for a server has no users")
+        deleted = cli("jobs", "delete", "report")
     assert (deleted.returncode, deleted.stdout) == (0, "job/report deleted\n"), deleted.stderr
 
 

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import json
-import signal
 from select import select
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import InnerCli
+from tests.support.cli import InnerCli, press_ctrl_c
 from tests.support.replication.replicas import lone_standby
+from tests.support.users import logged_in
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from tests.support.node import NodeProcess
+
+pytestmark = pytest.mark.role("view")
 
 
 def test_put_get_and_delete_a_key(cli: InnerCli) -> None:
@@ -48,7 +50,10 @@ def test_an_endpoint_that_refuses_connections_is_skipped(
 
 def test_a_standby_without_a_primary_reports_this(tmp_path: Path) -> None:
     with lone_standby(tmp_path) as standby:
-        cli = InnerCli({"DECUBE_ADDRESS": f"http://{standby.rest_address}"})
+        cli = InnerCli(
+            {"DECUBE_ADDRESS": f"http://{standby.rest_address}"},
+            reason="a standby without a primary cannot create a token",
+        )
         for command in (("get", "a"), ("put", "a", "b")):
             done = cli("kv", *command, "--timeout", "10m")
             assert (done.returncode, done.stdout) == (7, "")
@@ -117,7 +122,7 @@ def test_a_watch_prints_changes_until_ctrl_c(cli: InnerCli) -> None:
             "DELETE\n",
             "watched\n",
         ]
-        watch.send_signal(signal.SIGINT)
+        press_ctrl_c(watch)
         _, errors = watch.communicate(timeout=20)
         assert (watch.returncode, errors) == (130, "")
 
@@ -132,15 +137,18 @@ def test_a_list_of_keys_has_one_line_per_key_for_any_bytes(cli: InnerCli) -> Non
     assert [kv["key"] for kv in listed["kvs"]] == ["lines/a\nb", "lines/c"]
 
 
-def test_a_watch_that_a_restore_ends_prints_how_to_continue(cli: InnerCli) -> None:
+def test_a_watch_that_a_restore_ends_prints_how_to_continue(
+    cli: InnerCli, running: NodeProcess
+) -> None:
+    admin = logged_in(running, "admin")
     cli("kv", "put", "watched-on", "1")
-    snapshot = cli("snapshots", "create", "-o", "name").stdout.strip()
+    snapshot = admin("snapshots", "create", "-o", "name").stdout.strip()
     with cli.start("kv", "watch", "watched-on", "-o", "json") as watch:
         assert watch.stdout is not None
         assert watch.stderr is not None
         while not select([watch.stdout], [], [], 0.2)[0]:  # the watch may not be open yet
             assert cli("kv", "put", "watched-on", "2").returncode == 0
-        assert cli("snapshots", "restore", snapshot, "--yes").returncode == 0
+        assert admin("snapshots", "restore", snapshot, "--yes").returncode == 0
         _, errors = watch.communicate(timeout=20)
     assert (watch.returncode, "decube kv get -o json" in errors) == (6, True), errors
     found = json.loads(cli("kv", "get", "watched-on", "-o", "json").stdout)

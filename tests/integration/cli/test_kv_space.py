@@ -7,22 +7,25 @@ import resource
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import InnerCli
 from tests.support.node import NodeProcess
+from tests.support.users import logged_in, turn_on_access_control
 from tests.support.waiting import wait_until
+lazy from tests.support.cli import InnerCli
 
 from decube.store.types import QUOTA_HINT
 
 if TYPE_CHECKING:
     from pathlib import Path
 
+pytestmark = pytest.mark.role("cluster-admin")
 EXHAUSTED = 9
 COMPACTED = 6
 UNAVAILABLE = 7
 
 
 def cli_of(node: NodeProcess) -> InnerCli:
-    return InnerCli({"DECUBE_ADDRESS": f"http://{node.rest_address}"})
+    turn_on_access_control(node)
+    return logged_in(node, "cluster-admin")
 
 
 def test_at_the_quota_the_suggested_steps_allow_writes_again(tmp_path: Path) -> None:
@@ -78,13 +81,15 @@ def test_compact_removes_history_before_a_revision(cli: InnerCli) -> None:
     ],
 )
 def test_a_revision_outside_the_history_has_a_hint(
-    cli: InnerCli, arguments: list[str], message: str, hint: str
+    cli: InnerCli, running: NodeProcess, arguments: list[str], message: str, hint: str
 ) -> None:
     """The commands printed only etcd's `mvcc: ...`."""
     assert cli("kv", "put", "a", "1").returncode == cli("kv", "compact").returncode == 0
-    first_line, _, rest = cli("kv", *arguments).stderr.partition("\n")
-    assert first_line == f"decube: required revision {message}"
-    assert hint in rest
+    # The login uses the REST port, unless an option selects the etcd port.
+    for port in ((), ("--endpoints", running.etcd_address)):
+        first_line, _, rest = cli("kv", *arguments, *port).stderr.partition("\n")
+        assert first_line.startswith(f"decube: required revision {message}")
+        assert hint in rest
 
 
 def test_a_latched_store_is_reported_without_misleading_hints(node: NodeProcess) -> None:

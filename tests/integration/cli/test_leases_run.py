@@ -15,6 +15,7 @@ import httpx2
 import pytest
 from tests.support.cli import Cli
 from tests.support.network.tcp_proxy import TcpProxy
+from tests.support.users import as_owner, logged_in, with_token
 from tests.support.waiting import WAIT_S_MAX
 from tools.signals import restore_signals
 
@@ -112,13 +113,12 @@ def test_the_command_is_stopped_when_its_lease_is_deleted(cli: Cli) -> None:
     assert not is_running(pid)
 
 
-def test_the_command_is_stopped_when_its_lease_loses_the_name(
-    cli: Cli, running: NodeProcess
-) -> None:
+def test_the_command_is_stopped_when_its_lease_loses_the_name(node: NodeProcess) -> None:
+    node.ensure_started()
+    cli = as_owner(node, reason="with access control, no command can take the name from a lease")
     with cli.start(*run("reused", WAIT_FOR_SIGNAL, "--ttl", "3s")) as held:
         first_line(held.stdout)
-        etcd = ("--endpoints", running.etcd_address)
-        assert cli("kv", "del", "/decube/lease-names/reused", *etcd).returncode == 0
+        cli.succeed("kv", "del", "/decube/lease-names/reused")
         assert cli("leases", "run", "--name", "reused", "--no-wait", "--", "true").returncode == 0
         _, errors = held.communicate(timeout=WAIT_S_MAX)
     assert held.returncode == 124
@@ -128,13 +128,18 @@ def test_the_command_is_stopped_when_its_lease_loses_the_name(
 async def test_without_renewals_the_command_is_stopped_before_the_lease_ends(
     running: NodeProcess,
 ) -> None:
+    logged_in(running, "edit", user="cut")
+    token = logged_in(running, "cluster-admin").succeed("access", "tokens", "create", "cut").strip()
+    script = with_token(running, token)
     # Created before the lease, because this takes time on a busy machine.
-    client = httpx2.AsyncClient(base_url=f"http://{running.rest_address}")
+    client = httpx2.AsyncClient(
+        base_url=f"http://{running.rest_address}", headers={"authorization": f"Bearer {token}"}
+    )
     async with TcpProxy(running.rest_address) as proxy, client:
         process = await asyncio.create_subprocess_exec(
             Cli.program(),
             *run("cut", f"trap 'echo SIGTERM' TERM; {WAIT_FOR_SIGNAL}; wait", "--ttl", "6s"),
-            env={**os.environ, "DECUBE_ADDRESS": f"http://{proxy.address}"},
+            env={**os.environ, **script.environment, "DECUBE_ADDRESS": f"http://{proxy.address}"},
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.PIPE,
         )
@@ -161,6 +166,7 @@ def test_the_command_ends_when_decube_is_killed(cli: Cli) -> None:
             os.sched_yield()
 
 
+@pytest.mark.filterwarnings("ignore:.*use of forkpty")  # The child only calls exec.
 def test_the_command_has_the_terminal_and_receives_ctrl_c(cli: Cli) -> None:
     script = "trap 'echo stopped; exit 5' INT; read word; echo got $word; read word"
     pid, terminal = pty.fork()

@@ -10,18 +10,18 @@ from typing import TYPE_CHECKING
 
 import pytest
 import yaml
-from cryptography.hazmat.primitives.asymmetric.ed448 import Ed448PrivateKey
-from tests.support.access.certificates import Pair, TestCa, self_signed
 from tests.support.cli import InnerCli
 from tools.servers import DECUBE
 
 if TYPE_CHECKING:
     from pathlib import Path
 
+NO_SERVER = "these commands need no server"
+
 
 @pytest.fixture
 def cli() -> InnerCli:
-    return InnerCli()
+    return InnerCli(reason=NO_SERVER)
 
 
 def test_version_is_one_line_or_json(cli: InnerCli) -> None:
@@ -51,7 +51,7 @@ def test_a_failed_write_of_the_output_is_reported(cli: InnerCli) -> None:
 def test_config_show_prints_values_and_their_sources(tmp_path: Path) -> None:
     file = tmp_path / "config.yaml"
     file.write_text("node:\n  id: from-file\napi:\n  grpc:\n    address: 127.0.0.1:9090\n")
-    cli = InnerCli({"DECUBE_CONFIG": str(file), "DECUBE_ETCD_NAME": "from-env"})
+    cli = InnerCli({"DECUBE_CONFIG": str(file), "DECUBE_ETCD_NAME": "from-env"}, reason=NO_SERVER)
     shown = cli("config", "show", "--set", "api.rest.address=127.0.0.1:7", "--changed").stdout
     rows = [line.split() for line in shown.splitlines()[1:]]
     assert rows == [
@@ -92,23 +92,6 @@ def test_config_check_accepts_the_output_of_config_default(cli: InnerCli, tmp_pa
     assert schema["description"].startswith("The configuration file of decube up.")
 
 
-def test_config_check_names_an_unsupported_key(cli: InnerCli, tmp_path: Path) -> None:
-    """Only the restart after an upgrade showed it."""
-    old, good = self_signed(tmp_path, Ed448PrivateKey.generate()), TestCa(tmp_path).issue("server")
-
-    def check(pair: Pair, *more: str) -> subprocess.CompletedProcess[str]:
-        settings = ("tls_enabled=true", f"cert_file={pair.cert_file}", f"key_file={pair.key_file}")
-        return cli("config", "check", *(f"--set=security.{text}" for text in (*settings, *more)))
-
-    rejected = check(old)
-    assert rejected.returncode == 2
-    assert f"security.key_file: {old.key_file}" in rejected.stderr
-    assert "Ed448" in rejected.stderr
-    warned = check(good, f"ca_file={old.cert_file}")
-    assert (warned.returncode, "has an Ed448 key" in warned.stdout) == (0, True)
-    assert check(Pair(tmp_path / "elsewhere.pem", tmp_path / "elsewhere.key")).returncode == 0
-
-
 def test_config_check_reports_errors_with_file_and_line(cli: InnerCli, tmp_path: Path) -> None:
     file = tmp_path / "config.yaml"
     file.write_text("node:\n  ide: x\napi:\n  rest: {enabled: maybe}\n")
@@ -134,14 +117,12 @@ def test_the_completion_script_completes_in_a_shell(cli: InnerCli) -> None:
     assert done.stdout.split() == ["pods"], done.stderr
 
 
-def test_an_empty_variable_counts_as_unset() -> None:
-    help_text = (
-        InnerCli()("kv", "get", "--help").stdout + InnerCli()("config", "show", "--help").stdout
-    )
+def test_an_empty_variable_counts_as_unset(cli: InnerCli) -> None:
+    help_text = cli("kv", "get", "--help").stdout + cli("config", "show", "--help").stdout
     # This variable is only in an example.
     variables = set(re.findall(r"DECUBE_[A-Z_]+", help_text)) - {"DECUBE_NODE_ID"}
     assert {"DECUBE_CACERT", "DECUBE_ENDPOINTS", "DECUBE_CONFIG"} < variables
-    empty = InnerCli(dict.fromkeys(variables, ""))
+    empty = cli.with_variables(**dict.fromkeys(variables, ""))
     for command in (
         ("status", "--address", "127.0.0.1:1"),
         ("kv", "get", "a", "--endpoints", "127.0.0.1:1"),
@@ -186,7 +167,8 @@ def test_an_unreachable_location_is_not_reported_as_an_unreachable_server(tmp_pa
             "AWS_ENDPOINT_URL": "http://127.0.0.1:9",
             "AWS_ACCESS_KEY_ID": "a",
             "AWS_SECRET_ACCESS_KEY": "b",
-        }
+        },
+        reason=NO_SERVER,
     )
     into = str(tmp_path / "new")
     for _ in range(4):  # a process that exits while the client's threads run can abort

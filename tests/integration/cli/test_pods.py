@@ -6,13 +6,18 @@ import asyncio
 import json
 import re
 import shlex
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 import pytest
 import yaml
-from tests.support.cli import Cli
 from tests.support.store.backends import remote
+from tests.support.users import as_owner, logged_in, turn_on_access_control
+from tests.support.waiting import wait_until
+lazy from tests.support.cli import Cli
 
+from decube.kit.errors import Denied
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
@@ -52,7 +57,8 @@ UNREADABLE = re.compile(
 
 @pytest.mark.parametrize("noun", ["pod", "lease"])
 def test_a_list_reports_an_unreadable_row(cli: Cli, running: NodeProcess, noun: str) -> None:
-    asyncio.run(put_unreadable(running, f"/decube/{noun}s/default/garbled".encode()))
+    with without_access_control(running):
+        put_unreadable(running, f"/decube/{noun}s/default/garbled".encode())
     for output in ("table", "name", "json", "yaml"):
         done = cli(f"{noun}s", "list", "-o", output)
         assert done.returncode == 0
@@ -83,26 +89,28 @@ def test_the_suggested_commands_show_and_delete_all_unreadable_rows(
     ]
     if noun == "pod":  # all leases are in one namespace
         keys += [b"", b"no-name", b"no-name/", b"Odd/x", b"\xff/x"]
-    asyncio.run(put_unreadable(running, *(f"/decube/{noun}s/".encode() + key for key in keys)))
     cli("pods", "create", "lives")
     listing = (f"{noun}s", "list", *(["-A"] if noun == "pod" else []))
-    left = len(keys)
-    while "could not be read" in (warning := cli(*listing).stderr):
-        found = UNREADABLE.fullmatch(warning)
-        assert found is not None, warning
-        for key in shlex.split(found[3]):
-            shown = cli(*found[1].split(), key.removesuffix(","))
-            assert "garbage" in shown.stdout, (key, shown.stderr)
-            done = cli(*found[2].split(), key.removesuffix(","))
-            assert done.stdout == "1\n", (key, done.stderr)
-            left -= 1
+    owner, left = as_owner(running, reason="a login cannot delete keys below /decube/"), len(keys)
+    with without_access_control(running):
+        put_unreadable(running, *(f"/decube/{noun}s/".encode() + key for key in keys))
+        while "could not be read" in (warning := cli(*listing).stderr):
+            found = UNREADABLE.fullmatch(warning)
+            assert found is not None, warning
+            for key in shlex.split(found[3]):
+                shown = owner(*found[1].split(), key.removesuffix(","))
+                assert "garbage" in shown.stdout, (key, shown.stderr)
+                done = owner(*found[2].split(), key.removesuffix(","))
+                assert done.stdout == "1\n", (key, done.stderr)
+                left -= 1
     assert left == 0
     assert cli("pods", "get", "lives").returncode == 0
 
 
 def test_a_list_names_the_first_unreadable_rows(cli: Cli, running: NodeProcess) -> None:
     names = (b"A", b"B\xff", b"C", b"D", b"E")
-    asyncio.run(put_unreadable(running, *(b"/decube/pods/many/" + name for name in names)))
+    with without_access_control(running):
+        put_unreadable(running, *(b"/decube/pods/many/" + name for name in names))
     warning = cli("pods", "list", "-n", "many").stderr
     assert warning.startswith("decube: 5 pods could not be read and are not listed\n")
     assert warning.endswith(
@@ -112,10 +120,25 @@ def test_a_list_names_the_first_unreadable_rows(cli: Cli, running: NodeProcess) 
     )
 
 
-async def put_unreadable(node: NodeProcess, *keys: bytes) -> None:
+def put_unreadable(node: NodeProcess, *keys: bytes) -> None:
     """Write unreadable rows. A shell could not pass all of these keys."""
-    async with remote(node.etcd_address) as store:
-        await store.txn(Txn(success=tuple(Put(key, b"garbage") for key in keys)))
+
+    async def is_written() -> bool:
+        with suppress(Denied):
+            async with remote(node.etcd_address) as store:
+                await store.txn(Txn(success=tuple(Put(key, b"garbage") for key in keys)))
+                return True
+        return False
+
+    wait_until(lambda: asyncio.run(is_written()), "the etcd port accepts the rows")
+
+
+@contextmanager
+def without_access_control(node: NodeProcess) -> Iterator[None]:
+    """Open the keys below `/decube/`, which otherwise need an administrator's certificate."""
+    logged_in(node, "cluster-admin").succeed("access", "off", "--yes")
+    yield
+    turn_on_access_control(node)
 
 
 def test_pods_are_created_from_a_file_or_standard_input(cli: Cli) -> None:
@@ -129,12 +152,13 @@ def test_listed_pods_can_be_created_again(cli: Cli) -> None:
     for name in ("copy-a", "copy-b"):
         cli("pods", "create", name, "-n", "from", "--label", f"of={name}", "--status", "running")
     listed = cli("pods", "list", "-n", "from", "-o", "yaml").stdout
-    rejected = cli("pods", "apply", "-n", "to", "-f", "-", typed=listed)
-    assert rejected.returncode == 2
-    assert 'namespace "from" in the file does not match --namespace "to"' in rejected.stderr
+    for verb in ("apply", "create"):
+        rejected = cli("pods", verb, "-n", "to", "-f", "-", typed=listed)
+        assert rejected.returncode == 2
+        assert 'namespace "from" in the file does not match --namespace "to"' in rejected.stderr
     assert cli("pods", "list", "-n", "to", "-o", "name").stdout == ""
-    copied = cli("pods", "create", "-n", "to", "-f", "-", typed=listed)
-    assert 'warning: pod copy-a: namespace "from" in the file does not match' in copied.stderr
+    moved = listed.replace("namespace: from", "namespace: to")
+    copied = cli("pods", "create", "-f", "-", typed=moved)
     assert copied.stdout == "pod/copy-a created\npod/copy-b created\n", copied.stderr
     pod = json.loads(cli("pods", "get", "copy-b", "-n", "to", "-o", "json").stdout)
     assert (pod["labels"], pod["status"]) == ({"of": "copy-b"}, "running")
@@ -310,7 +334,7 @@ def test_pods_are_deleted_by_label(cli: Cli) -> None:
 def test_text_is_printed_in_every_locale(cli: Cli) -> None:
     """An ASCII locale ended in a traceback, and escapes must stay valid JSON."""
     cli("pods", "create", "accent", "--status", "pr\u00eat \U0001f600")
-    ascii_cli = Cli({**cli.environment, "PYTHONIOENCODING": "ascii", "LC_ALL": "C"})
+    ascii_cli = cli.in_own_process().with_variables(PYTHONIOENCODING="ascii", LC_ALL="C")
     for form in ("table", "json", "yaml"):
         done = ascii_cli("pods", "get", "accent", "-o", form)
         assert done.returncode == 0, done.stderr

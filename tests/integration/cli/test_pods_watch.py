@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import json
-import signal
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import Cli
+from tests.support.cli import Cli, press_ctrl_c
+from tests.support.users import logged_in, turn_on_access_control
 
 if TYPE_CHECKING:
     import subprocess
@@ -30,12 +30,13 @@ def events(watch: subprocess.Popen[str], count: int) -> list[tuple[str, str]]:
 @pytest.fixture
 def cli(node: NodeProcess) -> Cli:
     node.ensure_started()
-    return Cli({"DECUBE_ADDRESS": f"http://{node.rest_address}"})
+    turn_on_access_control(node)
+    return logged_in(node, "edit")
 
 
 def end(watch: subprocess.Popen[str]) -> tuple[int, str]:
     """Send the signal of Ctrl-C; return the exit code and the output on stderr."""
-    watch.send_signal(signal.SIGINT)
+    press_ctrl_c(watch)
     _, errors = watch.communicate(timeout=20)
     return watch.returncode, errors
 
@@ -72,7 +73,8 @@ def test_a_watch_continues_after_a_restart_without_repeating_changes(
 
 
 def test_a_watch_that_cannot_connect_fails_with_a_hint(node: NodeProcess) -> None:
-    done = Cli({"DECUBE_ADDRESS": f"http://{node.rest_address}"})("pods", "watch")
+    cli = Cli({"DECUBE_ADDRESS": f"http://{node.rest_address}"}, reason="no server is running")
+    done = cli("pods", "watch")
     assert done.returncode == 7
     assert "is the server running?" in done.stderr
 

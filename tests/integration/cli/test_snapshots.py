@@ -17,6 +17,7 @@ from tests.support.network.tcp_proxy import TcpProxy
 from tests.support.node import NodeProcess
 from tests.support.store.backends import remote
 from tests.support.store.snapshots import noise
+from tests.support.users import as_owner, logged_in, turn_on_access_control
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.daemon.data_directory import DataDirectory
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
+pytestmark = pytest.mark.role("cluster-admin")
 ABSENT = "snap-20260131T120000000Z-1f2e3d4c"
 
 UNREACHABLE_S3 = {
@@ -34,6 +36,11 @@ UNREACHABLE_S3 = {
     "AWS_ACCESS_KEY_ID": "a",
     "AWS_SECRET_ACCESS_KEY": "b",
 }
+
+
+@pytest.fixture
+def on_server() -> InnerCli:
+    return InnerCli(reason="`restore --from` reads the files of the server's machine")
 
 
 def create_snapshot(cli: InnerCli) -> str:
@@ -73,7 +80,7 @@ def test_a_restore_brings_deleted_objects_back(cli: InnerCli) -> None:
 
 
 def test_a_damaged_snapshot_has_exit_code_12(
-    cli: InnerCli, running: NodeProcess, tmp_path: Path
+    cli: InnerCli, on_server: InnerCli, running: NodeProcess, tmp_path: Path
 ) -> None:
     name = create_snapshot(cli)
     chunk = running.directory / "data" / "snapshots" / name / "chunk-0"
@@ -90,7 +97,9 @@ def test_a_damaged_snapshot_has_exit_code_12(
     assert "ASGI" not in log
     assert "Traceback" not in log
     location = f"{running.directory / 'data'}/{name}"
-    done = cli("snapshots", "restore", "--from", location, "--data-dir", str(tmp_path / "new"))
+    done = on_server(
+        "snapshots", "restore", "--from", location, "--data-dir", str(tmp_path / "new")
+    )
     assert done.returncode == 12
     assert "decube snapshots list" not in done.stderr  # that command needs a server
     assert "--from LOCATION/ID restores another snapshot" in done.stderr
@@ -105,7 +114,8 @@ async def test_an_interrupted_download_is_not_reported_as_the_damage_of_an_earli
         async with remote(node.etcd_address) as store:
             for number in range(16):
                 await store.txn(Txn(success=(Put(b"%d" % number, noise(1 << 20, number)),)))
-        cli = InnerCli({"DECUBE_ADDRESS": f"http://{node.rest_address}"})
+        turn_on_access_control(node)
+        cli = logged_in(node, "cluster-admin").in_own_process()
         name = await asyncio.to_thread(create_snapshot, cli)
         download = ("snapshots", "download", name, str(tmp_path / "backup.tar"))
         chunk = node.directory / "data" / "snapshots" / name / "chunk-0"
@@ -116,8 +126,10 @@ async def test_an_interrupted_download_is_not_reported_as_the_damage_of_an_earli
         await asyncio.to_thread(chunk.write_bytes, content)
         async with TcpProxy(node.rest_address) as proxy:
             proxy.response_bytes_max = 1 << 16
+            token = cli.succeed("access", "tokens", "create", "cluster-admin-user").strip()
             address = ("--address", f"http://{proxy.address}")
-            broken = await asyncio.to_thread(cli, *download, *address)
+            script = cli.with_variables(DECUBE_TOKEN=token)
+            broken = await asyncio.to_thread(script, *download, *address)
         assert broken.returncode == 7, broken.stderr
         assert "ended early" in broken.stderr
         assert f"`decube snapshots verify {name}` checks the snapshot for damage" in broken.stderr
@@ -193,12 +205,12 @@ def test_a_restore_skips_unfinished_snapshots_and_ignores_older_damage(
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP, signal.SIGKILL])
 def test_a_terminated_restore_leaves_no_usable_data_directory(
-    tmp_path: Path, number: signal.Signals
+    on_server: InnerCli, tmp_path: Path, number: signal.Signals
 ) -> None:
     """It left a complete store, without the revocations of newer snapshots."""
     with NodeProcess(tmp_path) as node:
         node.ensure_started()
-        cli = InnerCli({"DECUBE_ADDRESS": f"http://{node.rest_address}"})
+        cli = as_owner(node, reason="it prepares the files that the restore reads")
         for user in ("ada", "bob"):
             assert cli("access", "tokens", "create", user).returncode == 0
             cli("snapshots", "create", user)
@@ -207,7 +219,7 @@ def test_a_terminated_restore_leaves_no_usable_data_directory(
     pipe, new = tmp_path / "identity", tmp_path / "new"
     os.mkfifo(pipe)
     arguments = (f"--from={source}", f"--data-dir={new}", f"--identity-file={pipe}")
-    with Cli().start("snapshots", "restore", *arguments) as restore:
+    with on_server.start("snapshots", "restore", *arguments) as restore:
         pipe.write_text(str(pyrage.x25519.Identity.generate()))
         wait_until(lambda: any(path.is_file() for path in new.rglob("*")), "it writes the store")
         with pipe.open("w"):
@@ -254,21 +266,23 @@ def test_a_download_needs_a_regular_file(
 
 
 def test_a_restore_into_etcd_requires_an_empty_store(
-    cli: InnerCli, running: NodeProcess, fresh_etcd: Callable[[], str]
+    on_server: InnerCli, node: NodeProcess, fresh_etcd: Callable[[], str]
 ) -> None:
+    node.ensure_started()
+    cli = as_owner(node, reason="with access control, the restore adds a key of its own")
     cli("pods", "create", "moved")
-    location = f"{running.directory / 'data'}/{create_snapshot(cli)}"
+    location = f"{node.directory / 'data'}/{create_snapshot(cli)}"
     endpoint = fresh_etcd()
     fill = ("snapshots", "restore", "--from", location, "--to-endpoint", endpoint)
     # Nothing said that nodes miss changes, and fencing tokens fall, at a lower revision.
-    assert "--bump-revision 1000" in cli(*fill, "--dry-run").stderr
-    done = cli(*fill, "-o", "json")
+    assert "--bump-revision 1000" in on_server(*fill, "--dry-run").stderr
+    done = on_server(*fill, "-o", "json")
     assert done.returncode == 0, done.stderr
-    found = cli("kv", "get", "--prefix", "/", "--count-only", "--endpoints", endpoint).stdout
+    found = on_server("kv", "get", "--prefix", "/", "--count-only", "--endpoints", endpoint).stdout
     assert json.loads(done.stdout)["keys"] == int(found) >= 1
     pod = ("kv", "get", "/decube/pods/default/moved", "--endpoints", endpoint)
-    assert cli(*pod).stdout.startswith("/decube/pods/default/moved\n")
-    for again in (cli(*fill), cli(*fill, "--dry-run")):
+    assert on_server(*pod).stdout.startswith("/decube/pods/default/moved\n")
+    for again in (on_server(*fill), on_server(*fill, "--dry-run")):
         assert again.returncode == 5
         assert "the store is not empty" in again.stderr
 
@@ -280,13 +294,15 @@ def test_a_server_rejects_a_partly_restored_etcd(
     endpoint = fresh_etcd()
     cli("kv", "put", "/decube/restore-in-progress", "{}", "--endpoints", endpoint)
     ports = ("--rest-address", "127.0.0.1:0", "--grpc-address", "127.0.0.1:0")
-    done = Cli()("up", "--data-dir", str(tmp_path), "--endpoints", endpoint, *ports)
+    done = Cli(reason="it starts a server")(
+        "up", "--data-dir", str(tmp_path), "--endpoints", endpoint, *ports
+    )
     assert done.returncode == 5
     assert "only a part of a snapshot" in done.stderr
 
 
 def test_a_restore_keeps_the_owner_and_a_mount_point_of_the_data_directory(
-    cli: InnerCli, running: NodeProcess, tmp_path: Path
+    cli: InnerCli, on_server: InnerCli, running: NodeProcess, tmp_path: Path
 ) -> None:
     file, data, store = (tmp_path / name for name in ("config.yaml", "data", "store"))
     (data / "wal").mkdir(parents=True)
@@ -295,16 +311,16 @@ def test_a_restore_keeps_the_owner_and_a_mount_point_of_the_data_directory(
     location = f"{running.directory / 'data'}/{create_snapshot(cli)}"
     restore = ("snapshots", "restore", "--from", location, "--config", str(file))
     file.write_text(f"{settings}\nstore: {{engine: memory}}")
-    assert "engine memory does not read" in cli(*restore).stderr
+    assert "engine memory does not read" in on_server(*restore).stderr
     file.write_text(settings)
-    assert cli(*restore, "--dry-run").returncode == 0
+    assert on_server(*restore, "--dry-run").returncode == 0
     assert list(data.rglob("*")) == [data / "wal"]
-    assert cli(*restore).returncode == 0
+    assert on_server(*restore).returncode == 0
     assert {path.stat().st_uid for path in (store, *store.rglob("*"))} == {owner}
 
 
 def test_a_restore_fills_the_directories_of_a_configuration_file(
-    cli: InnerCli, running: NodeProcess, tmp_path: Path
+    cli: InnerCli, on_server: InnerCli, running: NodeProcess, tmp_path: Path
 ) -> None:
     """It could not write to `etcd.data_dir`, so such a server did not start after it."""
     cli("pods", "create", "relocated")
@@ -312,18 +328,18 @@ def test_a_restore_fills_the_directories_of_a_configuration_file(
     file, data, store, log = (tmp_path / name for name in ("config.yaml", "data", "store", "wal"))
     file.write_text(f"node: {{data_dir: {data}}}\netcd: {{data_dir: {store}, wal_dir: {log}}}")
     restore = ("snapshots", "restore", "--from", location, "--config", str(file))
-    assert cli(*restore, "--dry-run").returncode == 0
+    assert on_server(*restore, "--dry-run").returncode == 0
     assert list(tmp_path.iterdir()) == [file]
-    assert cli(*restore).returncode == 0
+    assert on_server(*restore).returncode == 0
     shutil.move(data, tmp_path / "kept")
-    assert f"{store} is not empty" in cli(*restore).stderr
+    assert f"{store} is not empty" in on_server(*restore).stderr
     (tmp_path / "kept").rename(data)
     with NodeProcess(tmp_path, DECUBE_CONFIG=str(file)) as server:
         server.ensure_started()
-        assert cli("pods", "get", "relocated", "--address", server.rest_address).returncode == 0
+        logged_in(server, "view").succeed("pods", "get", "relocated")
     shared = tmp_path / "shared"
     file.write_text(f"node: {{data_dir: {shared}}}\netcd: {{data_dir: {shared}}}")
-    assert cli(*restore).returncode == 0
+    assert on_server(*restore).returncode == 0
 
 
 @pytest.mark.parametrize(
@@ -388,7 +404,8 @@ def test_a_failed_snapshot_reports_the_cause(tmp_path: Path, location: str, mess
     )
     with node:
         node.ensure_started()
-        done = InnerCli({"DECUBE_ADDRESS": f"http://{node.rest_address}"})("snapshots", "create")
+        turn_on_access_control(node)
+        done = logged_in(node, "edit")("snapshots", "create")
     assert done.returncode == 7, done.stderr
     assert message in done.stderr
     assert "is the server running?" not in done.stderr
@@ -396,7 +413,7 @@ def test_a_failed_snapshot_reports_the_cause(tmp_path: Path, location: str, mess
 
 def test_a_missing_library_is_reported_with_the_command_that_installs_it(tmp_path: Path) -> None:
     (tmp_path / "obstore.py").write_text("raise ImportError")
-    cli = Cli({"PYTHONPATH": str(tmp_path)})
+    cli = Cli({"PYTHONPATH": str(tmp_path)}, reason="`restore --from` needs no server")
     done = cli("snapshots", "restore", "--from", "s3://backups", "--data-dir", str(tmp_path / "n"))
     assert done.returncode == 2
     assert "pip install obstore" in done.stderr

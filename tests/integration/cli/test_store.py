@@ -17,6 +17,8 @@ UNAVAILABLE = 7
 CORRUPT = 12
 MOMENT = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z")
 
+cli = Cli(reason="`decube store` reads the files of a stopped server")
+
 
 async def test_dump_log_prints_entries_as_text_or_json(tmp_path: Path) -> None:
     async with embedded(tmp_path) as store:
@@ -25,7 +27,6 @@ async def test_dump_log_prints_entries_as_text_or_json(tmp_path: Path) -> None:
         await scene.put("b", b"\xff")
         await scene.delete("a")
         await store.lease_grant(60)
-    cli = Cli()
     output = cli("store", "dump-log", "--data-dir", str(tmp_path), "-o", "json").stdout
     put, binary, delete, grant = (json.loads(line) for line in output.splitlines())
     assert (put["sequence"], put["revision"], put["kind"]) == (1, 2, "write")
@@ -42,7 +43,7 @@ async def test_dump_log_prints_entries_as_text_or_json(tmp_path: Path) -> None:
 
 async def test_dump_log_rejects_a_store_that_is_in_use(tmp_path: Path) -> None:
     async with embedded(tmp_path):
-        rejected = Cli()("store", "dump-log", "--data-dir", str(tmp_path))
+        rejected = cli("store", "dump-log", "--data-dir", str(tmp_path))
     assert (rejected.returncode, rejected.stdout) == (UNAVAILABLE, "")
     assert "is in use" in rejected.stderr
     assert "--address" not in rejected.stderr
@@ -53,20 +54,20 @@ async def test_dump_log_rejects_missing_and_foreign_files(tmp_path: Path) -> Non
         await Scene(store, "embedded", b"").put("a")
     dump, data_dir = ("store", "dump-log"), ("--data-dir", str(tmp_path))
     for arguments in ((), (*data_dir, "--file", "x.frames")):
-        rejected = Cli()(*dump, *arguments)
+        rejected = cli(*dump, *arguments)
         assert rejected.returncode == USAGE
         assert "--data-dir or --file" in rejected.stderr
-    absent = Cli()(*dump, "--file", str(tmp_path / "absent.frames"))
+    absent = cli(*dump, "--file", str(tmp_path / "absent.frames"))
     assert absent.returncode == USAGE
     assert "there is no file" in absent.stderr
     segment = tmp_path / "00000000000000000001.log"
-    another = Cli()(*dump, "--file", str(segment))
+    another = cli(*dump, "--file", str(segment))
     assert another.returncode == CORRUPT
     assert "a file of another kind" in another.stderr
     for name, content in (("words.txt", b"some words " * 20), ("empty", b"")):
         foreign = tmp_path / name
         foreign.write_bytes(content)
-        rejected = Cli()(*dump, "--file", str(foreign))
+        rejected = cli(*dump, "--file", str(foreign))
         assert rejected.returncode == USAGE
         assert "is not a file of writes that were not replicated" in rejected.stderr
         assert "restore" not in rejected.stderr

@@ -6,8 +6,9 @@ import json
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import InnerCli
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.users import logged_in, role_of, turn_on_access_control
+lazy from tests.support.cli import InnerCli
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -16,15 +17,21 @@ WRONG_WORDS = ("version=2", "a b")
 
 
 @pytest.fixture(scope="module")
-def decube(tmp_path_factory: pytest.TempPathFactory) -> Iterator[InnerCli]:
+def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
     with Orchestrator(tmp_path_factory.mktemp("words")) as node:
         node.ensure_started()
-        cli = InnerCli({"DECUBE_ADDRESS": node.rest_address, "HOME": str(node.directory)})
+        turn_on_access_control(node)
+        cli = logged_in(node, "admin")
         job = {"name": "deploy", "command": ["true"], "env_vars": {"args": [{"name": "version"}]}}
         assert cli("jobs", "create", "-f", "-", typed=json.dumps(job)).returncode == 0
         node.kubectl("create", "deployment", "web", "--image=app:1", "--replicas=0")
         node.kubectl("create", "configmap", "settings")
-        yield cli
+        yield node
+
+
+@pytest.fixture
+def decube(server: Orchestrator, request: pytest.FixtureRequest) -> InnerCli:
+    return logged_in(server, role_of(request))
 
 
 def output_of(decube: InnerCli, line: str) -> str:
@@ -46,7 +53,7 @@ def test_retry_and_cancel_do_nothing_before_a_wrong_word(decube: InnerCli, word:
 @pytest.mark.parametrize(
     ("creation", "command", "reading"),
     [
-        ("", "jobs delete deploy", "jobs list"),
+        pytest.param("", "jobs delete deploy", "jobs list", marks=pytest.mark.role("admin")),
         (
             "jobs schedule create a deploy --cron @yearly",
             "jobs schedule remove a",
@@ -55,7 +62,12 @@ def test_retry_and_cancel_do_nothing_before_a_wrong_word(decube: InnerCli, word:
         ("jobs triggers create a deploy", "jobs triggers remove a", "jobs triggers list"),
         ("leases create me --ttl 1h", "leases delete {}", "leases list"),
         ("pods create a", "pods delete a", "pods list"),
-        ("access tokens create a", "access tokens revoke {}", "access tokens list"),
+        pytest.param(
+            "access tokens create a",
+            "access tokens revoke {}",
+            "access tokens list",
+            marks=pytest.mark.role("cluster-admin"),
+        ),
         ("", "delete configmap/settings", "get configmap settings"),
         ("", "scale --replicas 1 deployment/web", "get deployment web"),
         ("", "rollout restart deployment/web", "get deployment web"),
@@ -80,6 +92,7 @@ def test_a_usage_error_changes_nothing(
         assert (done.returncode, state()) == (2, before), done.stderr
 
 
+@pytest.mark.role("admin")
 def test_snapshots_are_not_deleted_before_a_malformed_word(decube: InnerCli) -> None:
     """Any printable text can be the name of a snapshot, so few words are malformed."""
     snapshot = output_of(decube, "snapshots create -o name")

@@ -3,27 +3,28 @@
 from __future__ import annotations
 
 import json
-import signal
 from contextlib import ExitStack, closing
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import COMMAND_SECONDS_MAX, Cli, InnerCli
+from tests.support.cli import COMMAND_SECONDS_MAX, Cli, press_ctrl_c
 from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.jobs.release import LABELS, Sites, traced_release
 from tests.support.node import NodeProcess
+from tests.support.users import executor_login, logged_in, turn_on_access_control
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-APPROVAL = {"groups": ["system:masters"], "allow_requester": True}
+APPROVAL = {"groups": ["release"], "allow_requester": True}
 TALK = ["sh", "-c", "while echo again; do sleep 0.05; done"]
 JOBS = [
     {"name": "plain", "command": ["true"]},
     {
         "name": "inner",
+        "max_running": 0,
         "steps": [
             {"name": "ask", "approval": APPROVAL},
             {"name": "say", "needs": ["ask"], "command": ["printf", r"one\ntwo"]},
@@ -49,12 +50,13 @@ JOBS = [
 
 
 @pytest.fixture(scope="module")
-def decube(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cli]:
+def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
     directory = tmp_path_factory.mktemp("workflows")
     with NodeProcess(directory) as node, ExitStack() as executors:
         node.ensure_started()
-        cli = InnerCli({"DECUBE_ADDRESS": node.rest_address, "HOME": str(directory)})
-        jobs = [*JOBS, traced_release(approvers="system:masters")]
+        turn_on_access_control(node)
+        cli = logged_in(node, "admin")
+        jobs = [*JOBS, traced_release(approvers="release")]
         done = cli("apply", "-f", "-", typed="\n---\n".join(map(json.dumps, jobs)))
         assert done.returncode == 0, done.stderr
         for name, label in LABELS.items():
@@ -62,12 +64,24 @@ def decube(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cli]:
                 closing(ExecutorProcess(directory / name, node.rest_address))
             )
             executor.name = name
-            executor.start("--label", label)
+            executor.start("--label", label, *executor_login(node, name))
         wait_until(
             lambda: cli("executor", "list").stdout.count("role=") == len(LABELS),
             "all executors are connected",
         )
-        yield cli
+        yield node
+
+
+@pytest.fixture
+def decube(server: NodeProcess) -> Cli:
+    """Return a user who runs and approves workflows."""
+    return logged_in(server, "edit", user="ann", group="release")
+
+
+@pytest.fixture
+def admin(server: NodeProcess) -> Cli:
+    """Return a user who publishes them."""
+    return logged_in(server, "admin")
 
 
 def start(decube: Cli, *arguments: str, approvals: int = 1) -> str:
@@ -90,7 +104,7 @@ def test_a_release_is_rolled_back_and_retried(decube: Cli, tmp_path: Path) -> No
     assert watched.returncode == 1
     assert "deploy/web-2: FAILED (exit code 1)\n" in watched.stderr
     sites.check(**json.loads(watched.stdout))
-    assert "approved by system:owner: go" in decube("jobs", "status", run_id).stdout
+    assert "approved by ann: go" in decube("jobs", "status", run_id).stdout
     assert decube("jobs", "logs", run_id, "-f", "--machine", "web-2").stdout.splitlines() == [
         "[deploy/web-2] 2 is not healthy",
         "[rollback/web-2] serving shop 1",
@@ -106,9 +120,9 @@ def test_a_release_is_rolled_back_and_retried(decube: Cli, tmp_path: Path) -> No
     assert [path.read_text() for path in tmp_path.glob("*/current/index.txt")] == ["shop 2\n"] * 5
 
 
-def test_a_described_workflow_can_be_published_again(decube: Cli) -> None:
+def test_a_described_workflow_can_be_published_again(decube: Cli, admin: Cli) -> None:
     described = decube("jobs", "describe", "release", "-o", "yaml").stdout
-    applied = decube("apply", "-f", "-", typed=described)
+    applied = admin("apply", "-f", "-", typed=described)
     assert applied.stdout == "job/release unchanged\n", applied.stderr
 
 
@@ -142,7 +156,7 @@ def test_waiting_prints_the_logs_and_exits_with_the_code_of_the_failed_step(decu
     assert done.stdout == "[first] one\n[first] \x1b]0;title\x07\n[second] two\n"
     assert "second: FAILED" in done.stderr
 
-    terminal = Cli({**decube.environment, "TERM": "xterm"})
+    terminal = decube.with_variables(TERM="xterm")
     code, shown = terminal.on_a_terminal("jobs", "run", "chain", "--wait", typed="")
     assert code == 7
     assert "[first] \\x1b]0;title\\x07" in shown
@@ -166,7 +180,7 @@ def test_ctrl_c_only_stops_waiting_and_a_limit_is_named(decube: Cli) -> None:
     with decube.start("jobs", "run", "endless", "--wait") as first:
         assert first.stdout is not None
         assert first.stdout.readline() == "[talk] again\n"
-        first.send_signal(signal.SIGINT)
+        press_ctrl_c(first)
         errors = first.communicate(timeout=COMMAND_SECONDS_MAX)[1]
     run_id = errors.split()[2]
     assert first.returncode == 130
@@ -177,29 +191,29 @@ def test_ctrl_c_only_stops_waiting_and_a_limit_is_named(decube: Cli) -> None:
     assert decube("jobs", "steps", run_id, "--watch").returncode == 130
 
 
-def test_deleting_a_job_names_the_workflows_that_need_it(decube: Cli) -> None:
+def test_deleting_a_job_names_the_workflows_that_need_it(admin: Cli) -> None:
     """They, and their schedules, failed from then on without a warning."""
     part = {"name": "part", "command": ["true"]}
     whole = {"name": "whole", "steps": [{"name": "a", "job": "part"}]}
-    decube("apply", "-f", "-", typed=f"{json.dumps(part)}\n---\n{json.dumps(whole)}")
-    assert "is a step of workflows: whole\n" in decube("jobs", "delete", "part").stderr
-    assert decube("jobs", "delete", "whole").stderr == ""
+    admin("apply", "-f", "-", typed=f"{json.dumps(part)}\n---\n{json.dumps(whole)}")
+    assert "is a step of workflows: whole\n" in admin("jobs", "delete", "part").stderr
+    assert admin("jobs", "delete", "whole").stderr == ""
 
 
 @pytest.mark.parametrize("command", ["jobs delete inside outside", "delete -f -"])
-def test_a_workflow_that_is_deleted_with_its_job_is_not_named(decube: Cli, command: str) -> None:
+def test_a_workflow_that_is_deleted_with_its_job_is_not_named(admin: Cli, command: str) -> None:
     """All jobs were listed after each deletion, which was also slow."""
     inside = {"name": "inside", "command": ["true"]}
     outside = {"name": "outside", "steps": [{"name": "a", "job": "inside"}]}
     files = f"{json.dumps(inside)}\n---\n{json.dumps(outside)}"
-    decube("apply", "-f", "-", typed=files)
-    done = decube(*command.split(), typed=files)
+    admin("apply", "-f", "-", typed=files)
+    done = admin(*command.split(), typed=files)
     assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_an_approval_that_guards_nothing_is_a_warning(decube: Cli) -> None:
+def test_an_approval_that_guards_nothing_is_a_warning(decube: Cli, admin: Cli) -> None:
     tidy = json.dumps(next(job for job in JOBS if job["name"] == "tidy"))
-    for done in (decube("apply", "-f", "-", typed=tidy), decube("jobs", "describe", "tidy")):
+    for done in (admin("apply", "-f", "-", typed=tidy), decube("jobs", "describe", "tidy")):
         assert done.returncode == 0
         assert "warning: approval ask guards nothing" in done.stderr
 
@@ -224,7 +238,7 @@ steps:
   - name: ask
     needs: [plan]
     approval:
-      groups: [system:masters]
+      groups: [release]
       allow_requester: true
       message: Replace ${plan.PODS} in ${regions}?
       parameters: [{name: percent, type: integer, required: true}]
@@ -240,9 +254,9 @@ steps: [{name: say, command: [sh, -c, 'echo "$version $percent $PODS"']}]
 """
 
 
-def test_a_loop_is_approved_with_values_and_restarted(decube: Cli) -> None:
+def test_a_loop_is_approved_with_values_and_restarted(decube: Cli, admin: Cli) -> None:
     region_first = "\n---\n".join(reversed(ROLLOUT.split("\n---\n")))
-    assert decube("apply", "-f", "-", typed=region_first).stderr == ""
+    assert admin("apply", "-f", "-", typed=region_first).stderr == ""
     run_id = start(decube, "rollout", "regions=eu,us")
     shown = decube("jobs", "steps", run_id).stderr.splitlines()
     assert shown[:5] == [
@@ -270,22 +284,22 @@ def test_a_loop_is_approved_with_values_and_restarted(decube: Cli) -> None:
     assert decube("jobs", "retry", run_id, "--from-step", "aply").returncode == 2
     restart = decube("jobs", "retry", run_id, "--from-step", "apply", "--wait")
     assert (restart.returncode, restart.stdout.splitlines()) == (0, lines)
-    assert f"(reused from {run_id}, approved by system:owner with percent=05)" in restart.stderr
+    assert f"(reused from {run_id}, approved by ann with percent=05)" in restart.stderr
 
 
-def test_after_the_time_limit_a_clean_up_names_the_step(decube: Cli) -> None:
+def test_after_the_time_limit_a_clean_up_names_the_step(decube: Cli, admin: Cli) -> None:
     report = ["sh", "-c", 'echo "$FAILED_STEP $FAILED_STEP_STATE"']
     steps = [
         {"name": "wait", "command": ["sleep", "600"]},
         {"name": "report", "when": "always", "command": report},
     ]
     job = {"name": "hurried", "workflow_timeout_seconds": 1, "steps": steps}
-    decube("apply", "-f", "-", typed=json.dumps(job))
+    admin("apply", "-f", "-", typed=json.dumps(job))
     done = decube("jobs", "run", "hurried", "--wait")
     assert (done.returncode, done.stdout) == (124, "[report] wait TIMED_OUT\n")
 
 
-def test_an_output_arrives_unchanged_or_fails_its_step(decube: Cli) -> None:
+def test_an_output_arrives_unchanged_or_fails_its_step(decube: Cli, admin: Cli) -> None:
     """An output that contained a secret was handed on with `***` in it."""
     write = ["sh", "-c", 'echo "FILE=$database.gz" >> "$DECUBE_OUTPUTS"']
     taken = [{"step": "dump", "value": "FILE"}]
@@ -294,13 +308,13 @@ def test_an_output_arrives_unchanged_or_fails_its_step(decube: Cli) -> None:
         {"name": "upload", "needs": ["dump"], "inputs": taken, "command": ["printenv", "FILE"]},
     ]
     variables = {"args": [{"name": "database"}], "secrets": [{"name": "PASSWORD"}]}
-    decube(
+    admin(
         "apply",
         "-f",
         "-",
         typed=json.dumps({"name": "dump", "env_vars": variables, "steps": steps}),
     )
-    decube("jobs", "secrets", "set", "dump", "PASSWORD", typed="postgres")
+    admin("jobs", "secrets", "set", "dump", "PASSWORD", typed="postgres")
     assert decube("jobs", "run", "dump", "database=***", "--wait").stdout == "[upload] ***.gz\n"
     done = decube("jobs", "run", "dump", "database=postgres", "--wait")
     assert (done.returncode, done.stdout) == (1, "")

@@ -41,7 +41,7 @@ def test_the_size_limit_applies_to_decompressed_requests(node: NodeProcess) -> N
     node.ensure_started()
     compression = grpc.Compression.Gzip
     with grpc.insecure_channel(node.etcd_address, compression=compression) as channel:
-        request = pb.PutRequest(key=KEY, value=bytes(100 << 20))
+        request = pb.PutRequest(key=KEY, value=bytes(20 << 20))
         with pytest.raises(grpc.RpcError) as rejected:
             KVStub(channel).Put(request, timeout=CALL_SECONDS_MAX)
         assert rejected.value.code() is grpc.StatusCode.RESOURCE_EXHAUSTED

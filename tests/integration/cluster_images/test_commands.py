@@ -6,10 +6,10 @@ import os
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import Cli, InnerCli
 from tests.support.orchestrator.image_archives import Images, image_config, write_docker_archive
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.orchestrator.teams import Member, Teams, workload_spec
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 
 from decube.images.server.directory import digest_of
@@ -89,9 +89,8 @@ def test_a_new_namespace_does_not_inherit_images(teams: Teams, tmp_path: Path) -
     teams.add_ordinary_namespace("gone")
     assert images.states("-n", "gone") == {}
     assert images.states("-A")["left"] == ("Orphaned", 1)
-    assert [row["name"] for row in images.run("remove", "--orphaned", "--yes")["images"]] == [
-        "left"
-    ]
+    removed = Images(teams.server, role="cluster-admin").run("remove", "--orphaned", "--yes")
+    assert [row["name"] for row in removed["images"]] == ["left"]
     assert "left" not in images.states("-A")
 
 
@@ -121,7 +120,7 @@ def test_all_namespaces_share_a_quota(tmp_path: Path) -> None:
         )
         assert images.states("-n", "kube-system") == {}
         assert [row["name"] for row in images.run("list", "-A")["images"]] == ["a"]
-        completed = Cli({"KUBECONFIG": str(server.kubeconfig)})
+        completed = logged_in(server, "view").in_own_process()
         assert completed("__complete", "words", "images", "remove", "").stdout == "a\n"
 
 
@@ -129,10 +128,10 @@ def test_all_namespaces_share_a_quota(tmp_path: Path) -> None:
 def test_an_image_outlives_the_restore_of_an_earlier_snapshot(tmp_path: Path) -> None:
     with Orchestrator(tmp_path) as server:
         server.ensure_started()
-        owner, images = InnerCli({"DECUBE_ADDRESS": server.rest_address}), Images(server)
-        assert owner("snapshots", "create", "before").returncode == 0
+        administrator, images = logged_in(server, "cluster-admin"), Images(server)
+        assert administrator("snapshots", "create", "before").returncode == 0
         images.push(write_docker_archive(tmp_path / "later.tar", [b"later"]))
-        assert owner("snapshots", "restore", "before", "--yes").returncode == 0
+        assert administrator("snapshots", "restore", "before", "--yes").returncode == 0
         wait_until(lambda: images.states() == {"later": ("Recovered", 1)}, "it is recovered")
 
 
@@ -169,7 +168,7 @@ def test_invalid_input_is_named(teams: Teams, tmp_path: Path) -> None:
 def test_an_empty_list_points_to_other_namespaces(teams: Teams) -> None:
     """After `decube deploy`, which uses a namespace of its own, it showed only a header."""
     teams.add_ordinary_namespace("empty")
-    done = InnerCli({"KUBECONFIG": str(teams.server.kubeconfig)})("images", "list", "-n", "empty")
+    done = logged_in(teams.server, "view")("images", "list", "-n", "empty")
     assert done.returncode == 0
     assert "no images in the namespace empty\n  -A shows all" in done.stderr
 

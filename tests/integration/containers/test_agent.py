@@ -18,7 +18,7 @@ from tests.support.tools import require
 from tests.support.waiting import wait_until
 
 from decube.agent.runtime.dns import host_dns_config
-from decube.containers.client import ContainerRuntime
+from decube.cri.client import ContainerRuntime
 from decube.kube.kinds import ENDPOINTS, EVENTS, NODES, PERSISTENT_VOLUMES, PODS
 
 if TYPE_CHECKING:

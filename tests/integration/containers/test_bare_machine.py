@@ -13,9 +13,9 @@ from tests.support.nodes.containerd import Containerd, private_containerd
 from tests.support.nodes.images import Image
 from tests.support.tools import require
 
-from decube.containers.client import ContainerRuntime
-from decube.containers.containerd_paths import OWN_PATHS
-from decube.containers.types import SandboxConfig
+from decube.cri.client import ContainerRuntime
+from decube.cri.containerd_paths import OWN_PATHS
+from decube.cri.types import SandboxConfig
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

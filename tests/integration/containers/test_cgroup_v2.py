@@ -24,7 +24,7 @@ from tests.support.tools import require
 from tests.support.waiting import wait_until
 from tools.servers import DECUBE
 
-from decube.containers.containerd_config import ContainerdVersion, render_config
+from decube.cri.containerd_config import ContainerdVersion, render_config
 from decube.kube.kinds import NODES, PODS
 from decube.kube.quantities import parse_quantity
 

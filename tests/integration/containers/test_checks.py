@@ -14,7 +14,7 @@ from decube.agent.runtime.handlers import ProbeOrHookTarget, run_probe_or_hook
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.containers.client import ContainerRuntime
+    from decube.cri.client import ContainerRuntime
 
 SERVICES = {
     "": health_pb2.HealthCheckResponse.SERVING,

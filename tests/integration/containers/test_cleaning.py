@@ -11,7 +11,7 @@ from tests.support.nodes.images import Image
 
 from decube.agent.garbage_collection import ImageAndLogGarbageCollector
 from decube.agent.runtime.cri_config import NodeConfig
-from decube.containers.client import ContainerRuntime
+from decube.cri.client import ContainerRuntime
 from decube.kit.clock import ManualClock
 
 if TYPE_CHECKING:

@@ -22,6 +22,7 @@ from tests.support.effort import tries
 from tests.support.nodes.agent import Agent, Cluster
 from tests.support.nodes.containerd import IMAGE, Containerd
 from tests.support.tools import require
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 
 from decube.client.kubernetes.client import KubernetesClient
@@ -75,7 +76,7 @@ def cluster(containerd: Containerd, tmp_path_factory: pytest.TempPathFactory) ->
 
 @pytest.fixture(scope="module")
 def cli(cluster: Cluster) -> InnerCli:
-    return InnerCli({"DECUBE_ADDRESS": cluster.rest_address})
+    return logged_in(cluster, "edit", "default")
 
 
 @pytest.fixture(scope="module")
@@ -159,18 +160,14 @@ def test_a_command_has_its_own_output_and_exit_code(cli: InnerCli, web: str) -> 
     assert (done.returncode, done.stdout, done.stderr) == (7, "--help  ü &\n", "bad\n")
 
 
-def test_input_reaches_a_command_with_its_end(cluster: Cluster, web: str, tmp_path: Path) -> None:
-    """This is also the way of a user with a token: through the REST port."""
-    owner = InnerCli({"DECUBE_ADDRESS": cluster.rest_address})
-    token = owner("access", "tokens", "create", "ada").stdout.strip()
-    assert owner("access", "grant", "cluster-admin", "--user", "ada").returncode == 0
+def test_input_reaches_a_command_with_its_end(cli: InnerCli, web: str, tmp_path: Path) -> None:
     content = os.urandom(8 << 20)
     (tmp_path / "input").write_bytes(content)
     with (tmp_path / "input").open("rb") as file:
         done = subprocess.run(
             [Cli.program(), "exec", "-i", web, "--", "cat"],
             stdin=file,
-            env={**os.environ, **owner.environment, "DECUBE_TOKEN": token},
+            env={**os.environ, **cli.environment},
             capture_output=True,
             timeout=COMMAND_SECONDS_MAX,
             check=False,

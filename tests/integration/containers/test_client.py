@@ -11,9 +11,9 @@ import pytest_asyncio
 from tests.support.nodes.containerd import IMAGE
 from tests.support.waiting import WAIT_S_MAX
 
-from decube.containers.client import ContainerRuntime
-from decube.containers.logs import LogFile
-from decube.containers.types import ContainerConfig, ContainerExit, Resources, SandboxConfig
+from decube.cri.client import ContainerRuntime
+from decube.cri.logs import LogFile
+from decube.cri.types import ContainerConfig, ContainerExit, Resources, SandboxConfig
 from decube.kit.errors import DecubeError, NotFound, Unavailable
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from tests.support.nodes.images import Image
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 
-from decube.containers.containerd_config import ContainerdVersion, parse_version
+from decube.cri.containerd_config import ContainerdVersion, parse_version
 from decube.kube.kinds import NODES
 
 if TYPE_CHECKING:

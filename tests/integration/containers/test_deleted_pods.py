@@ -6,14 +6,15 @@ import json
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import InnerCli
 from tests.support.nodes.agent import cluster_of_one
 from tests.support.nodes.containerd import IMAGE
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from tests.support.cli import InnerCli
     from tests.support.nodes.agent import Cluster
 
 
@@ -25,7 +26,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 @pytest.fixture
 def cli(cluster: Cluster) -> InnerCli:
-    return InnerCli({"DECUBE_ADDRESS": cluster.rest_address})
+    return logged_in(cluster, "view", "default")
 
 
 def deploy(cluster: Cluster, name: str, script: str, **more: object) -> None:
@@ -96,7 +97,8 @@ def test_the_usage_of_a_real_workload_is_recorded(cluster: Cluster, cli: InnerCl
     deploy(cluster, "busy", "", containers=[container], volumes=volumes)
 
     def latest(target: str) -> dict[str, float]:
-        history = json.loads(cli("top", "history", target, "--last", "1m", "-o", "json").stdout)
+        user = logged_in(cluster, "cluster-admin") if target.startswith("node/") else cli
+        history = json.loads(user("top", "history", target, "--last", "1m", "-o", "json").stdout)
         return {name: values[-1] or 0 for name, values in history["series"].items()}
 
     wait_until(lambda: latest("deploy/busy")["volumes"], "a sample has the volume", 200)

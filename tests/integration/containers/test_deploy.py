@@ -10,20 +10,22 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.cli import Cli, InnerCli
 from tests.support.nodes.containerd import IMAGE
 from tests.support.nodes.images import Image
 from tests.support.nodes.machines import cluster_of_machines
 from tests.support.nodes.traefik import write_traefik_archive
 from tests.support.orchestrator.backups import restic_on_path
 from tests.support.tools import require
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
+lazy from tests.support.cli import Cli
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
     from subprocess import CompletedProcess
 
+    from tests.support.cli import InnerCli
     from tests.support.nodes.agent import Cluster
 
 # Each service exits at once unless its dependency's condition holds. The database declares no port,
@@ -34,9 +36,9 @@ x-common: &common {image: "IMAGE", stop_grace_period: 1s}
 services:
   db:
     <<: *common
-    command: [sh, -c, 'sleep 1; mkdir /tmp/w; echo start >>/etc/starts; httpd -fp 5432 -h /etc']
+    command: [sh, -c, 'sleep 1; mkdir ${WEB}; echo start >>/etc/starts; httpd -fp 5432 -h /etc']
     volumes: ["data:/etc"]
-    healthcheck: {test: "test $$(echo $$$$ | wc -l) = 1 && test -d /tmp/w", interval: 1s}
+    healthcheck: {test: "test $$(echo $$$$ | wc -l) = 1 && test -d ${WEB}", interval: 1s}
   migrate:
     <<: *common
     command: [sh, -c, 'sh /fetch passwd | grep root && sleep 1 && echo migrated > /data/schema']
@@ -66,21 +68,29 @@ printf "GET /$1 HTTP/1.0\\r\\n\\r\\n" | nc $address 5432
 
 
 class Shop:
-    """The application's directory, and its cluster."""
+    """The application's directory, its cluster, and a user with `edit` or `cluster-admin`."""
 
-    def __init__(self, cluster: Cluster, directory: Path) -> None:
+    def __init__(self, cluster: Cluster, directory: Path, *, is_admin: bool = False) -> None:
         self.cluster, self._directory = cluster, directory
-        path = f"{require('decube-compose').parent}{os.pathsep}{os.environ['PATH']}"
-        self.cli = InnerCli({"KUBECONFIG": str(cluster.kubeconfig), "PATH": path})
+        self._path = path = f"{require('decube-compose').parent}{os.pathsep}{os.environ['PATH']}"
+        if is_admin:
+            self.cli = logged_in(cluster, "cluster-admin").with_variables(PATH=path)
+        else:
+            cluster.kubectl("create", "namespace", "shop")
+            self.cli = logged_in(cluster, "edit", "shop").with_variables(PATH=path)
         self.url = f"http://{cluster.agents[0].machine.address}:8088"  # type: ignore[union-attr]
         directory.mkdir()
         for name, text in {"compose.yaml": COMPOSE, "fetch": FETCH, "word.txt": "hello"}.items():
             (directory / name).write_text(text)
 
+    def pipeline(self) -> InnerCli:
+        """Return a user with the role `deploy`."""
+        return logged_in(self.cluster, "deploy", "shop").with_variables(PATH=self._path)
+
     def deploy(self, variables: str, *flags: str) -> CompletedProcess[str]:
-        (self._directory / ".env").write_text(variables)
+        (self._directory / ".env").write_text(f"WEB=/tmp/w\nSTART=\n{variables}")
         file = str(self._directory / "compose.yaml")
-        return self.cli("deploy", "-f", file, "--timeout", "3m", *flags)
+        return self.cli("deploy", "-f", file, "--timeout", "3m", "--variables", "local", *flags)
 
     def page(self) -> str:
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -124,9 +134,11 @@ def test_services_start_in_order_and_reach_each_other_by_name(tmp_path: Path) ->
         before = [obj["metadata"]["uid"] for obj in shop.objects("pods")]
         assert shop.deploy("VERSION=one").stdout.startswith("revision 1 of shop is running")
         assert [obj["metadata"]["uid"] for obj in shop.objects("pods")] == before
-        assert "ready" in shop.cli("apps", "list").stdout
+        assert "ready" in shop.cli("apps", "list", "-n", "shop").stdout
         assert "root:x:0" in shop.cli("apps", "logs", "shop", "migrate").stdout
         assert "-c selects" not in shop.cli("apps", "logs", "shop").stderr  # It has no such option.
+        lookup = ("exec", "-n", "shop", "deploy/web", "--", "nslookup", "-type=a", "shop-db-1.")
+        wait_until(lambda: "Name:" in shop.cli(*lookup, "127.0.0.11").stdout, "it resolves")
 
         broken = COMPOSE.replace("sleep 1 && echo migrated", "echo no table && exit 4; echo")
         (tmp_path / "shop/compose.yaml").write_text(broken)
@@ -196,14 +208,15 @@ def test_a_service_with_a_volume_never_runs_twice(tmp_path: Path) -> None:
 
         def deploy(name: str) -> CompletedProcess[str]:
             (tmp_path / "shop/compose.yaml").write_text(SINGLE.replace("NAME", name))
-            return shop.deploy("")
+            return shop.deploy("", "--yes")
 
         def log() -> str:
             return shop.cli("exec", "-n", "shop", "deploy/renamed", "--", "cat", "/data/log").stdout
 
         wait_until(lambda: deploy("db").returncode == 0, "the node has imported the image", 90)
         assert deploy("renamed").returncode == 0
-        assert [obj["metadata"]["name"] for obj in shop.objects("deploy,svc")] == ["renamed"] * 2
+        names = [obj["metadata"]["name"] for obj in shop.objects("deploy,svc")]
+        assert names == ["renamed", "renamed", "renamed-address"]
         pod = shop.objects("pods")[0]["metadata"]["name"]
         assert shop.cli("delete", "pod", pod, "-n", "shop").returncode == 0
         wait_until(lambda: log().count("start") == 3, "the successor runs", 90)
@@ -217,7 +230,7 @@ def test_a_domain_is_served_without_a_gap(tmp_path: Path) -> None:
     with cluster_of_machines(tmp_path, ("one",)) as cluster:
         cluster.agents[0].images.mkdir()
         archive.rename(cluster.agents[0].images / archive.name)
-        shop = Shop(cluster, tmp_path / "shop")
+        shop = Shop(cluster, tmp_path / "shop", is_admin=True)
         done = shop.deploy(
             "VERSION=one", "--domain=shop.test", "--certificate=none", "--enable-ingress"
         )
@@ -230,14 +243,15 @@ def test_a_domain_is_served_without_a_gap(tmp_path: Path) -> None:
             wait_until(lambda: len(shop.objects("pods")) == 3, "the old pods are gone")
         assert pages == {"hello one $(HOME)", "hello two $(HOME)"}
 
+        administrator, shop.cli = shop.cli, shop.pipeline()  # It may not read the certificate.
         done = shop.deploy("VERSION=two", "--certificate", "auto")
         assert done.stdout.endswith(" at https://shop.test\n"), done.stderr
         assert shop.deploy("VERSION=two").returncode == 0
-        assert "shop.test-tls" in str(shop.objects("secrets"))
+        assert "shop.test-tls" in administrator.succeed("get", "secrets", "-n", "shop")
 
 
 @contextmanager
-def built_shop(tmp_path: Path) -> Iterator[tuple[Shop, Cli]]:
+def built_shop(tmp_path: Path, *, is_admin: bool = False) -> Iterator[tuple[Shop, Cli]]:
     """Run a node, in the directory `shop` with a Dockerfile that serves its `index.html`."""
     builder, policy = tmp_path / "buildah", tmp_path / ".config/containers/policy.json"
     policy.parent.mkdir(parents=True)
@@ -246,25 +260,31 @@ def built_shop(tmp_path: Path) -> Iterator[tuple[Shop, Cli]]:
     builder.write_text(f'#!/bin/sh\nHOME={tmp_path} exec {require("buildah")} {storage} "$@"\n')
     builder.chmod(0o755)
     with cluster_of_machines(tmp_path, ("one",)) as cluster, pytest.MonkeyPatch.context() as patch:
-        shop, context = Shop(cluster, tmp_path / "unused"), tmp_path / "shop"
+        shop, context = Shop(cluster, tmp_path / "unused", is_admin=is_admin), tmp_path / "shop"
         Image().unpack(context / "base")
         (context / "Dockerfile").write_text(
             "FROM scratch\nCOPY base /\nCOPY index.html /www/\nEXPOSE 8088\n"
             'CMD ["/bin/httpd", "-fp", "8088", "-h", "/www"]\n'
         )
         patch.chdir(context)
-        yield shop, Cli({"KUBECONFIG": str(cluster.kubeconfig), "DECUBE_BUILDER": str(builder)})
+        cli = shop.cli if is_admin else shop.pipeline()
+        yield shop, cli.with_variables(DECUBE_BUILDER=str(builder)).in_own_process()
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_a_lone_dockerfile_is_built_and_a_change_sends_one_layer(tmp_path: Path) -> None:
+    """The role `deploy` suffices to push the image, and to find its `VOLUME`."""
     with built_shop(tmp_path) as (shop, cli):
+        with (tmp_path / "shop/Dockerfile").open("a") as dockerfile:
+            dockerfile.write("VOLUME /data\n")
         for version, sent in (("one", 2), ("two", 1)):
             (tmp_path / "shop/index.html").write_text(version)
             done = cli("deploy")
             assert f"web: sent {sent} of 2 layers" in done.stderr
             assert done.stdout.endswith(":8088\n"), done.stderr
+            assert done.stdout.startswith(f"revision {3 - sent} ")
+            assert len(shop.objects("persistentvolumeclaims")) == 1
             wait_until(lambda version=version: shop.page() == version, "it responds")  # type: ignore[misc]
         assert cli("apps", "rollback", "shop").returncode == 0
         wait_until(lambda: shop.page() == "one", "the first image responds")
@@ -273,7 +293,7 @@ def test_a_lone_dockerfile_is_built_and_a_change_sends_one_layer(tmp_path: Path)
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_a_built_application_runs_again_from_its_backup(tmp_path: Path) -> None:
-    with restic_on_path(tmp_path), built_shop(tmp_path) as (shop, cli):
+    with restic_on_path(tmp_path), built_shop(tmp_path, is_admin=True) as (shop, cli):
 
         def run(*arguments: str) -> str:
             done = cli(*arguments)
@@ -306,7 +326,12 @@ def test_a_built_application_runs_again_from_its_backup(tmp_path: Path) -> None:
         # Under another name the images have other digests, so the node cannot have them already.
         run("backups", "create", "-n", "shop")
         delete("shop")
-        run("backups", "restore", "-n", "shop", "--to-namespace", "copy")
+        restore = ("backups", "restore", "-n", "shop", "--to-namespace", "copy")
+        (port,) = json.loads(run(*restore, "-o", "json"))["held_back"]
+        run(*restore, "--object", port, "--overwrite", "--yes")
+        held = cli("apps", "status", "shop", "-n", "copy")
+        assert (held.returncode, "decube backups start -n copy" in held.stdout) == (7, True)
+        run("backups", "start", "-n", "copy")
         wait_until_it_serves("one")
         run("apps", "rollback", "shop", "-n", "copy")
         wait_until_it_serves("two")

@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 import pytest
-from tests.support.cli import InnerCli
 from tests.support.nodes.agent import Agent, Cluster
 from tests.support.nodes.containerd import IMAGE, Containerd
 from tests.support.nodes.device_plugin import RESOURCE, CardPlugin
 from tests.support.pb.devices.pod_resources_pb2_grpc import PodResourcesListerStub
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 
 from decube.kube.conditions import find_condition
@@ -191,7 +191,7 @@ def test_failures_reach_the_node_the_pod_and_why(cluster: Cluster, plugin: CardP
     run_pod(cluster, "web", 1)
     cluster.wait_for_event("web", "FailedAllocateDevices: .*Allocate .* the card is on fire")
     cluster.wait_for_status("web", lambda status: "on fire" in str(status), "it says why")
-    why = InnerCli({"DECUBE_ADDRESS": cluster.rest_address})("why", "pod/web")
+    why = logged_in(cluster, "view", "default")("why", "pod/web")
     assert "decube manual devices" in why.stdout
     plugin.allocate_error = ""
     cluster.wait_for_ready_pods("web")

@@ -11,6 +11,7 @@ from tests.support.cli import InnerCli
 from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.nodes.agent import cluster_of_one
 from tests.support.nodes.containerd import IMAGE
+from tests.support.users import laptop_beside
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -50,31 +51,36 @@ def test_a_snapshot_and_the_secret_restore_everything(tmp_path: Path) -> None:
 
         def decube(user: str, *arguments: str, typed: str = "", code: int = 0) -> str:
             home = {"DECUBE_ADDRESS": cluster.rest_address, "XDG_CONFIG_HOME": str(tmp_path / user)}
-            done = InnerCli(home)(*arguments, typed=typed)
+            if user == "owner":
+                cli = InnerCli(home, reason="it turns on access control, and restores the files")
+            else:
+                cli = laptop_beside(cluster, tmp_path / user).with_variables(**home)
+            done = cli(*arguments, typed=typed)
             assert done.returncode == code, done.stdout + done.stderr
             return done.stdout
 
         def new_token(*arguments: str) -> str:
-            created = decube("ada", "access", "tokens", "create", *arguments, "-o", "json")
+            created = decube("owner", "access", "tokens", "create", *arguments, "-o", "json")
             return str(json.loads(created)["token"])
 
-        decube("ada", "access", "init", "--user", "ada", "--yes")
-        decube("bob", "login", typed=new_token("bob"))
-        decube("ada", "access", "grant", "edit", "--user", "bob")
+        decube("owner", "access", "init", "--user", "owner", "--yes")
+        for user, role in (("ada", "admin"), ("bob", "edit")):
+            decube("owner", "access", "grant", role, "--user", user)
+            decube(user, "login", typed=new_token(user))
         of_executor = {"DECUBE_TOKEN": new_token("--executor", "builder")}
         decube("ada", "jobs", "create", "-f", "-", typed=json.dumps(JOB))
         decube("ada", "jobs", "secrets", "set", "check", "KEY", typed="battery")
         cluster.kubectl("create", "secret", "generic", "db", "--from-literal=password=horse")
         cluster.objects.apply(CLAIM)
         run_with_volumes(cluster, "writer", "echo written > /data/file")
-        decube("ada", "snapshots", "create")
-        secret.write_text(decube("ada", "cluster-secret", "show", "--data-dir", str(data)))
+        decube("bob", "snapshots", "create")
+        secret.write_text(decube("owner", "cluster-secret", "show", "--data-dir", str(data)))
         shutil.copytree(data / "snapshots", backups / "snapshots")
 
         cluster.kill()
         shutil.rmtree(data)
         options = ("--from", str(backups), "--data-dir", str(data), "--secret-file", str(secret))
-        decube("ada", "snapshots", "restore", *options)
+        decube("owner", "snapshots", "restore", *options)
         cluster.ensure_started()
 
         # Only the agent that ran before, with its old certificate, can run this pod.

@@ -118,7 +118,9 @@ def test_only_a_complete_dump_becomes_a_result(team: Team, tmp_path: Path) -> No
     team.run_database("stand-in", Image(files=STAND_INS))
     run_id, state = team.dump("stand-in", "shop")
     assert state == "SUCCEEDED", succeed(team.ed, "jobs", "logs", run_id)
-    succeed(team.vi, "jobs", "download", run_id, "--to", str(tmp_path))
+    download = ("jobs", "download", run_id, "--to", str(tmp_path))
+    assert "only users who may run it" in team.vi.cli(*download).stderr
+    succeed(team.ed, *download)
     assert (tmp_path / "shop.dump").read_bytes() == STAND_INS["content"]
     for database in ("missing", "cut"):
         run_id, state = team.dump("stand-in", database)
@@ -132,7 +134,7 @@ def test_diff_and_delete_find_the_namespace_as_apply_does(team: Team) -> None:
     assert not succeed(team.sam, "diff", *arguments, typed=text)
     assert "job/shop/other deleted" in succeed(team.sam, "delete", *arguments, typed=text)
     denied = team.sam.cli("apply", *arguments, typed="{name: plain, command: [id]}")
-    assert "is global, also with --namespace: add `namespace: shop`" in denied.stderr
+    assert "write `namespace: shop` in the file" in denied.stderr
 
 
 def postgres_image() -> Image:
@@ -144,7 +146,8 @@ def postgres_image() -> Image:
     linked = subprocess.run(["ldd", *programs], capture_output=True, text=True, check=True).stdout
     libraries = map(Path, re.findall(r"(/\S+) \(0x", linked))
     shared = Path("/usr/share/postgresql", directory.parent.name).rglob("*")
-    sources = (*programs, *libraries, *shared, Path("/usr/share/zoneinfo/UTC"))
+    others = ("/usr/share/zoneinfo/UTC", "/etc/ld.so.cache")
+    sources = (*programs, *libraries, *shared, *map(Path, others))
     files = {str(path)[1:]: path.read_bytes() for path in sources if path.is_file()}
     files["etc/passwd"] = b"postgres:x:70:70::/:/bin/sh\n"
     script = "initdb --no-sync --locale C && exec postgres -k /data"

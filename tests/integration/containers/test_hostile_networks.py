@@ -1,4 +1,4 @@
-"""Real nodes work beside ufw, firewalld and Docker, in a cloud, and with an agent of a9347073."""
+"""Real nodes work beside ufw, firewalld and Docker, and in a cloud."""
 
 from __future__ import annotations
 
@@ -14,7 +14,6 @@ import pytest
 from tests.support.network.shell import shell
 from tests.support.nodes.machines import cluster_of_machines
 from tests.support.nodes.real_firewalls import firewall_programs
-from tests.support.old_release import extract_old_program
 from tests.support.waiting import wait_until
 from tools.servers import DECUBE
 
@@ -179,24 +178,3 @@ def test_a_cloud_that_also_blocks_the_tunnel_is_reported(cluster: Cluster) -> No
     wait_for_reason(cluster, "two", "NodesUnreachable")
     shell("nft delete table bridge cloud")
     wait_for_reason(cluster, "two", "NetworkConfigured")
-
-
-def test_an_older_agent_is_reached_directly_until_its_upgrade(
-    cluster: Cluster, tmp_path: Path
-) -> None:
-    agent = cluster.agents[1]
-    agent.stop()
-    cluster.kubectl("annotate", "node", "two", "decube.io/pod-tunnel-")
-    agent.program = extract_old_program(tmp_path)
-    agent.start()
-    setting = ("create", "configmap", "decube-pod-network", "--from-literal=tunnel=vxlan")
-    cluster.kubectl(*setting, "--namespace=kube-system")
-    wait_until(lambda: "vxlan" in cluster.kubectl("describe", "node", "one"), "the mode is known")
-    wait_for_traffic(cluster)
-    assert link_to(cluster, 0, "two") == "eth0"
-    agent.stop()
-    agent.program = DECUBE
-    agent.start()
-    wait_until(lambda: link_to(cluster, 0, "two") == "decube1", "the tunnel is used")
-    wait_for_traffic(cluster)
-    assert not cluster.pod("two")["status"]["containerStatuses"][0]["restartCount"]

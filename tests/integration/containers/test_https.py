@@ -9,12 +9,13 @@ from contextlib import closing, suppress
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import Cli
 from tests.support.network.pebble import running_pebble
 from tests.support.nodes.machines import cluster_of_machines, create, deployment
 from tests.support.nodes.traefik import write_traefik_archive
 from tests.support.orchestrator.https import ingress, wait_for_certificate
+from tests.support.users import as_owner, logged_in
 from tests.support.waiting import wait_until
+lazy from tests.support.cli import Cli
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -83,7 +84,7 @@ def test_https_works_on_every_node_and_during_a_renewal(tmp_path: Path) -> None:
         cluster_of_machines(tmp_path, ("one", "two")) as cluster,
         running_pebble(tmp_path / "pebble", lifetime_s=60) as pebble,
     ):
-        cli = Cli({"KUBECONFIG": str(cluster.kubeconfig)})
+        cli = logged_in(cluster, "cluster-admin")
         nodes = [agent.machine.address for agent in cluster.agents if agent.machine]
         for agent in cluster.agents:
             agent.images.mkdir()
@@ -132,14 +133,11 @@ def add_rivals(cluster: Cluster, cli: Cli) -> None:
 
 
 def check_the_web_page(cluster: Cluster, cli: Cli, nodes: list[str]) -> None:
-    assert cluster.network is not None
     cluster.kill()
     cluster.environment["DECUBE_API_REST_ADDRESS"] = f":{cluster.ports['rest']}"
     cluster.restart()
-    owner = Cli({"DECUBE_ADDRESS": cluster.rest_address, "XDG_CONFIG_HOME": str(cluster.directory)})
-    with cluster.network.entered():
-        done = owner("access", "init", "--yes")
-    assert done.returncode == 0, done.stderr
+    owner = as_owner(cluster, reason="it turns access control on and off")
+    owner.succeed("access", "init", "--yes")
     add_rivals(cluster, cli)
     wait_until(lambda: fetch_plain(nodes[0], "decube.example") == (200, None), "a rival has it")
     done = cli("https", "publish", "decube.example", "--certificate", "cluster-ca")
@@ -149,8 +147,7 @@ def check_the_web_page(cluster: Cluster, cli: Cli, nodes: list[str]) -> None:
     assert fetch(nodes[0], "decube.example", root)[0] in (200, 302, 303, 307)
     assert fetch_plain(nodes[0], "decube.example") == (301, "https://decube.example/?a=b")
     assert fetch_plain(nodes[0], "decube.example", CHALLENGE) == (200, None)  # rivals give 404
-    with cluster.network.entered():
-        assert owner("access", "off", "--yes").returncode == 0
+    owner.succeed("access", "off", "--yes")
     assert fetch(nodes[0], "decube.example", root, "/api/v1/leases")[0] in (403, 503)
     wait_for_status(nodes, 503, "decube.example", root)
     assert cli("https", "unpublish").returncode == 0

@@ -9,9 +9,9 @@ from contextlib import closing
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import Cli
 from tests.support.nodes.machines import cluster_of_machines, create, deployment
 from tests.support.nodes.traefik import TRAEFIK_IMAGE, write_traefik_archive
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 
 from decube.kube.kinds import built_in_kind
@@ -50,7 +50,7 @@ def fetch(address: str, *, has_tls: bool = False, host: str = "shop.example") ->
 def test_an_ingress_is_served_on_every_node(tmp_path: Path) -> None:
     archive = write_traefik_archive(tmp_path)
     with cluster_of_machines(tmp_path, ("one", "two")) as cluster:
-        cli = Cli({"KUBECONFIG": str(cluster.kubeconfig)})
+        cli = logged_in(cluster, "cluster-admin")
         addresses = [agent.machine.address for agent in cluster.agents if agent.machine]
         assert cli("addons", "enable", "ingress", "--no-wait").returncode == 0
         wait_until(lambda: "pull" in cli("addons", "list").stdout, "no node has the image")

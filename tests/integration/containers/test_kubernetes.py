@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from contextlib import closing
 from typing import TYPE_CHECKING
 
@@ -10,6 +11,7 @@ from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.jobs.fake_server import JobServer, job_server
 from tests.support.jobs.real_server import RealJobServer
 from tests.support.nodes.containerd import IMAGE
+from tests.support.nodes.images import Image
 from tests.support.orchestrator.kubernetes import Kubernetes, kubernetes_on
 from tests.support.waiting import wait_until
 
@@ -21,6 +23,7 @@ if TYPE_CHECKING:
     from tests.support.nodes.containerd import Containerd
 
 pytestmark = pytest.mark.slow
+WITHOUT_SHELL = "localhost/without-shell:1"
 READY = "echo ready; while :; do sleep 0.01; done"
 
 
@@ -126,6 +129,37 @@ def test_outputs_are_the_termination_message(
         assert server.client.call("GET", f"/api/v1/runs/{small.id}")["run"]["outputs"] == {"A": "1"}
         assert server.wait(large).reason.endswith("must be below 4096 bytes")
         assert with_files.reason.startswith("no matching executor supports files")
+
+
+def test_the_pod_shows_no_secret_in_the_outputs(
+    node: NodeProcess, cluster: Kubernetes, tmp_path: Path
+) -> None:
+    """They were masked only after the pod's status had shown them."""
+    cluster.containerd.add(Image(files={"bin/sh": b""}), WITHOUT_SHELL)
+    executor = ExecutorProcess(tmp_path / "executor", node.rest_address)
+    with cluster.containerd.network.entered(), closing(executor):
+        node.ensure_started()
+        server = RealJobServer(node)
+        executor.start("--runtime", "kubernetes", "--kubeconfig", str(cluster.kubeconfig))
+        since = json.loads(cluster.get("/api/v1/pods"))["metadata"]["resourceVersion"]
+        run, without_shell = (
+            server.submit(
+                *("sh", "-c", 'echo "A=a $KEY b$DECUBE_MASKED" >$DECUBE_OUTPUTS'),
+                image_name=image,
+                outputs=["A"],
+                environment={"KEY": "hunter2"},
+                secret_names=("KEY",),
+            )
+            for image in (IMAGE, WITHOUT_SHELL)
+        )
+        assert (server.wait(run).state, run.reason) == ("SUCCEEDED", "")
+        outputs = server.client.call("GET", f"/api/v1/runs/{run.id}")["run"]["outputs"]
+        assert outputs == {"A": "a *** b"}
+        changes = cluster.get(f"/api/v1/pods?watch=1&timeoutSeconds=2&resourceVersion={since}")
+        assert b"A=a [masked " in changes
+        assert b"hunter2" not in changes
+        assert b'"decube.io/log-secret":"decube-' in changes
+        assert "needs /bin/sh and sleep" in server.wait(without_shell).reason
 
 
 @pytest.mark.usefixtures("executor")

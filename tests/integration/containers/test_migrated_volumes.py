@@ -15,8 +15,8 @@ from tools.servers import DECUBE
 
 from decube.cli.migrate.clusters import Source, WholeCluster
 from decube.cli.migrate.plan_output import command_for_volume
-from decube.transfer.items import CLAIM, DATA, Key
-from decube.transfer.volumes import DataMove
+from decube.object_transfer.items import CLAIM, DATA, Key
+from decube.object_transfer.volumes import DataMove
 
 if TYPE_CHECKING:
     from pathlib import Path

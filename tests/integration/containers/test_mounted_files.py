@@ -20,7 +20,7 @@ from decube.agent.mounts import (
 )
 from decube.agent.references import PodConfigError
 from decube.agent.volumes.devices import MountableBlockDevice, format_if_blank_and_mount
-from decube.agent.volumes.local import LocalVolumeDirectoryStore
+from decube.agent.volumes.directories import LocalVolumeDirectoryStore
 from decube.agent.volumes.pod_directories import PodDirectoryStore, remove_pod_directory
 from decube.agent.volumes.sub_paths import bind_sub_path, open_or_create_without_symlinks
 from decube.kit.errors import Unavailable

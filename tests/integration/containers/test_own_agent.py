@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.browser import browser, visit
-from tests.support.cli import Cli
 from tests.support.nodes.agent import Cluster
 from tests.support.nodes.containerd import IMAGE, Containerd
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 
 from decube.kube.resource_lists import parse_resources
@@ -58,7 +59,7 @@ def test_a_server_reserves_cpu_and_memory_for_itself(server: Cluster) -> None:
 
 
 def test_the_web_page_opens_a_terminal_in_a_container(server: Cluster) -> None:
-    cli = Cli({"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)})
+    cli = logged_in(server, "edit", "default")
     with browser() as chromium, visit(chromium, server.rest_address) as page:
         page.get_by_role("link", name="Sign in").first.click()
         page.get_by_label("Its code, or your token").fill(
@@ -66,6 +67,7 @@ def test_the_web_page_opens_a_terminal_in_a_container(server: Cluster) -> None:
         )
         page.get_by_role("button", name="Sign in").click()
         page.get_by_role("button", name="Sign out").wait_for()
+        page.locator("#main").get_by_role("heading", name="Store").wait_for()
         page.goto(f"http://{server.rest_address}/#/kubernetes/core/pods/default/web?tab=terminal")
         page.get_by_role("button", name="Open a shell").click()
         page.locator(".xterm-rows").wait_for()
@@ -73,3 +75,15 @@ def test_the_web_page_opens_a_terminal_in_a_container(server: Cluster) -> None:
         page.get_by_text("42 is typed").wait_for()
         page.keyboard.type("exit\n")
         page.get_by_text("the shell has ended").wait_for()
+
+        # The programs of a closed terminal stayed, with their locks.
+        def sleeping() -> list[str]:
+            return sorted(re.findall(r"sleep (900\d)", server.kubectl("exec", "web", "--", "ps")))
+
+        for name in ("Close", "Open a shell"):
+            page.get_by_role("button", name=name, exact=True).click()
+        page.locator(".xterm-rows").wait_for()
+        page.keyboard.type("setsid sleep 9001 & sleep 9002 & sh -ic 'sleep 9003; :'\n")
+        wait_until(lambda: set(sleeping()) == {"9001", "9002", "9003"}, "the programs run")
+        page.get_by_role("tab", name="YAML").click()
+        wait_until(lambda: sleeping() == ["9001"], "only the detached program is left")

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.tools import require
 
-from decube.containers.pods_cgroup import PodsCgroup, PodsLimits, remove_pods_limits
+from decube.cri.pods_cgroup import PodsCgroup, PodsLimits, remove_pods_limits
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -13,9 +13,9 @@ from tests.support.nodes.containerd import Containerd, private_containerd
 from tests.support.nodes.images import Image
 from tests.support.nodes.private_registry import PrivateRegistry, private_registry
 
-from decube.containers.client import ContainerRuntime
-from decube.containers.registries.hosts import find_hosts_directory
-from decube.containers.registries.puller import ImagePuller
+from decube.cri.client import ContainerRuntime
+from decube.cri.registries.hosts import find_hosts_directory
+from decube.cri.registries.puller import ImagePuller
 from decube.kit.errors import DecubeError
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ import pytest
 from tests.support.nodes.agent import Cluster, cluster_of_one
 from tests.support.nodes.containerd import IMAGE, memory_limits_mib, pod_cgroups
 
-from decube.containers.cgroups import is_cgroup_v2
+from decube.cri.cgroups import is_cgroup_v2
 from decube.kube.conditions import find_condition
 from decube.kube.kinds import NODES, PODS
 

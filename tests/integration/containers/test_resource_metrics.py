@@ -9,9 +9,9 @@ from tests.support.nodes.containerd import IMAGE
 
 from decube.agent.resource_metrics import sample_container_usage
 from decube.agent.runtime.cri_config import POD_NAME_LABEL, POD_UID_LABEL
-from decube.containers.cgroups import PodCgroup
-from decube.containers.client import ContainerRuntime
-from decube.containers.types import ContainerConfig, SandboxConfig
+from decube.cri.cgroups import PodCgroup
+from decube.cri.client import ContainerRuntime
+from decube.cri.types import ContainerConfig, SandboxConfig
 from decube.kit.clock import ManualClock
 from decube.kit.ids import RandomIds
 

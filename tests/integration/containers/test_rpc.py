@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import grpc
 import pytest
 
-from decube.containers.rpc import SocketClient, is_deadline_exceeded, is_unreachable
+from decube.cri.rpc import SocketClient, is_deadline_exceeded, is_unreachable
 from decube.kit.errors import Closed, Unavailable, Unimplemented
 from decube.pb.cri import runtime_pb2 as pb
 

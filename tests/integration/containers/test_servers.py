@@ -8,9 +8,9 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import InnerCli
 from tests.support.node import EtcdProcess
 from tests.support.nodes.agent import Agent, Cluster
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -93,7 +93,7 @@ def test_a_server_that_was_down_catches_up_with_usage_and_last_logs(
     wait_until(lambda: file.exists() and len(file.read_text().split()) == 4, "it knows both")
 
     def read(server: Cluster) -> tuple[str, list[float]]:
-        cli = InnerCli({"KUBECONFIG": str(server.kubeconfig), "HOME": str(server.directory)})
+        cli = logged_in(server, "cluster-admin")  # No smaller built-in role may read nodes.
         history = cli("top", "history", "node/one", "--last", "1h", "-o", "json").stdout
         memory = json.loads(history)["series"]["memory"] if history else []
         return cli("logs", "crash", "--deleted").stdout, [*filter(None, memory)][:1]

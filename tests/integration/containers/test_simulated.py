@@ -14,9 +14,9 @@ from tests.support.nodes.containerd import IMAGE
 from tests.support.nodes.simulated_runtime import SimulatedRuntime
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
-from decube.containers.client import ContainerRuntime
-from decube.containers.containerd_paths import listener_pid
-from decube.containers.types import ContainerConfig, SandboxConfig
+from decube.cri.client import ContainerRuntime
+from decube.cri.containerd_paths import listener_pid
+from decube.cri.types import ContainerConfig, SandboxConfig
 from decube.kit.errors import DecubeError, Unavailable
 
 if TYPE_CHECKING:

@@ -11,8 +11,8 @@ from tests.support.nodes.containerd import IMAGE
 from tests.support.orchestrator.teams import Teams, pod_spec
 from tests.support.waiting import wait_until
 
-from decube.containers.cgroup_stats import CgroupReader
-from decube.containers.cgroups import PodCgroup
+from decube.cri.cgroup_stats import CgroupReader
+from decube.cri.cgroups import PodCgroup
 from decube.kube import kinds
 
 if TYPE_CHECKING:
@@ -52,13 +52,27 @@ def test_raw_sockets(cluster: Cluster) -> None:
 
 
 def test_the_network(cluster: Cluster) -> None:
-    """It can connect to the pods of others: until they have a NetworkPolicy."""
+    """It can connect to pods outside of teams: until they have a NetworkPolicy."""
     address = cluster.pod("web")["status"]["podIP"]
     script = f'printf "GET /a HTTP/1.0\\r\\n\\r\\n" | nc -w 1 {address} 80 | tail -1'
     assert run(cluster, script) == "hi"
     policy = "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: closed}}"
     cluster.kubectl("apply", "-f", "-", given=policy)
     wait_until(lambda: not run(cluster, script), "the policy has an effect")
+
+
+@pytest.mark.slow
+def test_the_network_of_a_team(cluster: Cluster) -> None:
+    """It cannot connect to the pods of other teams."""
+    run(cluster, "echo own >/data/page; httpd -p 8080 -h /data")
+    address = cluster.kubectl("get", "pod/own", "-n", "shop", "-o", "jsonpath={.status.podIP}")
+    script = f'printf "GET /page HTTP/1.0\\r\\n\\r\\n" | nc -w 1 {address} 8080 | tail -1'
+    start_pod(cluster, "colleague", "sleep 1000")
+    wait_until(lambda: run(cluster, script, "colleague") == "own", "the team's pods connect")
+    assert not run(cluster, script, "web", "default")
+    cluster.kubectl("label", "pod/web", "app.kubernetes.io/name=traefik")
+    wait_until(lambda: run(cluster, script, "web", "default"), "an ingress controller connects")
+    cluster.kubectl("delete", "pod/colleague", "-n", "shop", "--force")
 
 
 def test_idle_cpu(cluster: Cluster) -> None:

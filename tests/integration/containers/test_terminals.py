@@ -13,8 +13,8 @@ import pytest_asyncio
 from tests.support.nodes.containerd import IMAGE
 from tests.support.waiting import WAIT_S_MAX
 
-from decube.containers.client import ContainerRuntime
-from decube.containers.types import ContainerConfig, SandboxConfig
+from decube.cri.client import ContainerRuntime
+from decube.cri.types import ContainerConfig, SandboxConfig
 from decube.kit.http.messages import encode_request_head, read_response_head
 from decube.kit.http.spdy import UPGRADE_HEADERS, SpdyConnection, SpdyStream
 from decube.kit.tasks import cancel_and_wait

@@ -40,7 +40,8 @@ def test_an_unreadable_pod_runs_until_it_is_deleted(containerd: Containerd, tmp_
         agent.stop()
         cluster.kubectl("delete", "pod", "deleted", "--force")
         row = ("/decube/pods/default/damaged", "not JSON")
-        assert Cli()("kv", "put", *row, "--endpoints", etcd.etcd_address).returncode == 0
+        cli = Cli(reason="it damages a row in etcd, past the server")
+        cli.succeed("kv", "put", *row, "--endpoints", etcd.etcd_address)
         cluster.stop()
         cluster.ensure_started()
 

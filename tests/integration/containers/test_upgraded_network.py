@@ -1,4 +1,4 @@
-"""Nodes of a9347073 learn before an upgrade what their network needs, and stay connected."""
+"""Nodes of a9347073 stay connected through their upgrade."""
 
 from __future__ import annotations
 
@@ -90,26 +90,25 @@ def pod_cidr(cluster: Cluster) -> str:
 
 
 def test_nodes_stay_connected_with_a_closed_port_and_a_foreign_pod_cidr(cluster: Cluster) -> None:
-    """Nothing named the port before the upgrade, and the second node lost its routes for good."""
+    """The second node lost its routes for good."""
     wait_for_traffic(cluster)
     assert findings(cluster) == {("node/two", "pod-cidrs")}
     shell(SECURITY_GROUP)
-    assert findings(cluster) == {("node/two", "pod-cidrs"), ("node/two", "tunnel-port")}
 
+    for agent in cluster.agents:
+        agent.stop()
     cluster.stop()
     cluster.command[0] = str(DECUBE)
     assert cluster.network is not None
     with cluster.network.entered():
         cluster.ensure_started()
     wait_until(lambda: "pod-cidr" in cluster.kubectl("describe", "node/two"), "the mark")
-    wait_for_traffic(cluster)
-    assert pod_cidr(cluster) == OUTSIDE, "an old agent does not follow a change"
+    assert pod_cidr(cluster) == OUTSIDE, "it stays until the node's agent is upgraded"
     release = '{"spec": {"podCIDR": null, "podCIDRs": null}}'
     patch = ("patch", "node/two", "--type=merge", "-p", release)
     assert "may not change podCIDR" in cluster.kubectl(*patch, is_ok=False)
 
     for agent in cluster.agents:
-        agent.stop()
         agent.program = DECUBE
         agent.start()
     wait_until(lambda: pod_cidr(cluster).startswith("10.240."), "the node has a valid podCIDR")

@@ -1,7 +1,6 @@
-"""Servers, agents and executors of a9347073 work with today's, and change places under load.
+"""Servers, agents and executors of 0.7.0 work with today's, and change places under load.
 
-The old programs are that commit's Python code. Its server stores in etcd, because the embedded
-engine would need a Rust build.
+The old programs are that commit's Python code, with today's Rust core.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.node import DECUBE, QuickEtcd
 from tests.support.nodes.agent import Agent, Cluster, is_ready
 from tests.support.nodes.containerd import IMAGE, private_containerd
-from tests.support.old_release import COMMIT, extract_old_program
+from tests.support.old_release import OLDEST_MIXED, extract_old_program
 from tests.support.orchestrator.stateful_set import keep_data_of_two_pods
 from tests.support.waiting import wait_until
 
@@ -40,7 +39,7 @@ WEB = "mkdir /www; echo served > /www/index.html; echo started; exec httpd -f -h
 @pytest.fixture(scope="module")
 def old(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return the old command."""
-    return extract_old_program(tmp_path_factory.mktemp(COMMIT))
+    return extract_old_program(tmp_path_factory.mktemp(OLDEST_MIXED), OLDEST_MIXED)
 
 
 @pytest.mark.parametrize("first", ["server", "clients"])
@@ -58,7 +57,10 @@ def test_a_cluster_works_in_each_step_of_an_upgrade(tmp_path: Path, old: Path, f
         agent = Agent(server, containerd, "one", "127.0.0.1")
         executor = ExecutorProcess(tmp_path / "executor", server.rest_address)
         agent.program = executor.program = old
-        cli = Cli({"DECUBE_ADDRESS": server.rest_address, "HOME": str(tmp_path)})
+        cli = Cli(
+            {"DECUBE_ADDRESS": server.rest_address, "HOME": str(tmp_path)},
+            reason="without access control, only the owner may use jobs",
+        )
 
         def upgrade_server() -> None:
             server.stop()
@@ -87,12 +89,9 @@ def test_a_cluster_works_in_each_step_of_an_upgrade(tmp_path: Path, old: Path, f
             )
             server.wait_for_ready_pods("sized")
             steps[0]()
-            if first == "clients":
-                move_secret_to_memory(server)
-            use_pods_and_jobs(server, cli, has_services=agent.program != old)
-            if first == "server":  # A newer agent needs a newer server for new local volumes.
-                keep_data_of_two_pods(server)
-                assert "without support for resize" in server.kubectl(*RESIZE, is_ok=False)
+            change_secret(server)
+            use_pods_and_jobs(server, cli)
+            keep_data_of_two_pods(server)
             steps[1]()
             (tmp_path / "end").touch()
             assert cli("jobs", "logs", run_id, "--follow").stdout == "began\nended\n"
@@ -137,7 +136,7 @@ def start_pod_with_secret(server: Cluster) -> None:
     server.wait_for_ready_pods("reader")
 
 
-def move_secret_to_memory(server: Cluster) -> None:
+def change_secret(server: Cluster) -> None:
     """Change a Secret that the old agent wrote, and see it on a tmpfs after the restart."""
     for restarts, word in enumerate(("new", "third"), start=1):
         server.kubectl("patch", "secret", "login", "-p", json.dumps({"stringData": {"word": word}}))
@@ -165,14 +164,10 @@ def start_long_job(cli: Cli, directory: Path) -> str:
     return run_id
 
 
-def use_pods_and_jobs(server: Cluster, cli: Cli, *, has_services: bool) -> None:
-    """Use logs, `exec`, a Service, and a job with a secret.
-
-    Newer kernels reject the old agent's rules for Services, with a server of any version.
-    """
+def use_pods_and_jobs(server: Cluster, cli: Cli) -> None:
+    """Use logs, `exec`, a Service, and a job with a secret."""
     server.kubectl("expose", "pod", "web", "--port=80")
     address = server.objects.get(SERVICES, "web")["spec"]["clusterIP"]
-    address = address if has_services else server.pod("web")["status"]["podIP"]
     request = rf"printf 'GET / HTTP/1.0\r\n\r\n' | nc -w 2 {address} 80 | grep served"
     server.run_pod(
         "client", "sh", "-c", f"until {request}; do sleep 1; done", restartPolicy="Never"

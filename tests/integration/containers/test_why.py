@@ -6,9 +6,9 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.cli import InnerCli
 from tests.support.nodes.agent import cluster_of_one
 from tests.support.nodes.containerd import IMAGE
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -48,7 +48,9 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 def check(cluster: Cluster, pod: str, root_cause: str, next_step: str, limit_s: int = 60) -> None:
-    cli = InnerCli({"DECUBE_ADDRESS": cluster.rest_address})
+    # A cause is only named to those who may read its object.
+    role = {"Node": "cluster-admin", "Secret": "edit"}.get(root_cause.split(maxsplit=1)[0], "view")
+    cli = logged_in(cluster, role)
 
     def is_named() -> bool:
         diagnosis = json.loads(cli("why", "pod", pod, "-o", "json").stdout)

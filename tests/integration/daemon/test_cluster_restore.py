@@ -23,6 +23,7 @@ from tests.support.replication.three_machines import (
     free_peer_port,
     three_machines,
 )
+from tests.support.users import as_owner, logged_in
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.client.rest import RestClient
@@ -45,6 +46,9 @@ from decube.store.types import KeyRange, Put, RangeRequest, Txn, WatchRequest
 if TYPE_CHECKING:
     from pathlib import Path
 
+MANAGER = "`decube cluster` works through the socket of the machine's manager"
+TOKENS = "the test loses and restores the tokens on which a login would depend"
+
 
 def test_a_restored_cluster_holds_runs_and_keeps_revocations(tmp_path: Path) -> None:
     """The queued runs of the backup started again, and its revoked tokens were valid."""
@@ -56,7 +60,7 @@ def test_a_restored_cluster_holds_runs_and_keeps_revocations(tmp_path: Path) -> 
 
     own = f"127.0.0.1:{free_peer_port()}"
     server = ClusteredServer(tmp_path / "m", own, own)
-    decube = InnerCli({"DECUBE_ADDRESS": server.rest_address})
+    decube = InnerCli({"DECUBE_ADDRESS": server.rest_address}, reason=MANAGER)
     manager = ("--data-dir", str(server.data))
     try:
         server.ensure_started()
@@ -85,7 +89,10 @@ def test_a_restored_cluster_holds_runs_and_keeps_revocations(tmp_path: Path) -> 
 def test_the_newest_snapshot_of_three_directories_counts(tmp_path: Path) -> None:
     """The fastest server corrected the data, and knew only the revocations in its own snapshots."""
     with three_machines(tmp_path) as servers:
-        clis = [InnerCli({"DECUBE_ADDRESS": f"unix:{item.data}/rest.sock"}) for item in servers]
+        clis = [
+            InnerCli({"DECUBE_ADDRESS": f"unix:{item.data}/rest.sock"}, reason=MANAGER)
+            for item in servers
+        ]
         run, manager = partial(succeed, clis[0]), ("--data-dir", str(servers[0].data))
         wait_until(lambda: not clis[0]("cluster", "status", *manager).returncode, "it is healthy")
         run("jobs", "create", "-f", "-", typed=json.dumps({"name": "a", "command": ["true"]}))
@@ -111,7 +118,7 @@ def test_a_revoked_token_is_never_valid_during_a_restore(tmp_path: Path) -> None
     own = f"127.0.0.1:{free_peer_port()}"
     settings = {"DECUBE_ACCESS_REQUIRED": "true", "DECUBE_JOBS_ENABLED": "false"}
     server = ClusteredServer(tmp_path / "m", own, own, **settings)
-    run = partial(succeed, InnerCli({"DECUBE_ADDRESS": f"unix:{server.data}/rest.sock"}))
+    owner = as_owner(server, reason=MANAGER)
     manager = ("--data-dir", str(server.data))
     rest = httpx2.Client(base_url=f"http://{server.rest_address}", timeout=WAIT_S_MAX)
 
@@ -124,14 +131,15 @@ def test_a_revoked_token_is_never_valid_during_a_restore(tmp_path: Path) -> None
 
     with closing(server), rest:
         server.ensure_started()
+        run = logged_in(server, "cluster-admin").succeed
         create = ("access", "tokens", "create", "--group", "system:masters")
         kept, revoked = (run(*create, user).strip() for user in ("ada", "bob"))
         wait_until(lambda: is_valid(revoked), "the token is valid")
-        run("cluster", "snapshot", *manager)
+        owner.succeed("cluster", "snapshot", *manager)
         run("access", "tokens", "revoke", "--user", "bob")
         wait_until(lambda: not is_valid(revoked), "the token is revoked")
         run("snapshots", "create")
-        run("cluster", "restore", "--replace-data", "--yes", *manager)
+        owner.succeed("cluster", "restore", "--replace-data", "--yes", *manager)
         wait_until(is_recovered, "the data is corrected")
         assert not is_valid(revoked)
 
@@ -143,6 +151,24 @@ def gate_of(store: RemoteStore, directory: Path) -> GatedStore:
     encryption = Encryption([bytes(32)], "test")
     gate.timeline = EtcdTimeline(store, settings, directory, encryption, SystemClock())
     return gate
+
+
+async def test_a_damaged_timeline_hides_no_restore(tmp_path: Path) -> None:
+    """It counted as absent, so a starting server took a restored etcd for a new one."""
+    read = RangeRequest(range=KeyRange(TIMELINE_KEY))
+    with EtcdProcess(tmp_path) as etcd:
+        etcd.ensure_started()
+        store = await RemoteStore.connect(RemoteOptions(endpoints=(etcd.etcd_address,)))
+        running, starting = (gate_of(store, tmp_path) for _ in range(2))
+        try:
+            await running.timeline.check(record=True)
+            for gate, corrections in ((running, 0), (starting, 1)):
+                await store.put(Put(TIMELINE_KEY, b"{"))
+                await gate.timeline.check()
+                (row,) = (await store.range(read)).kvs
+                assert len(read_timeline(row.value).ancestors) == corrections
+        finally:
+            await store.close()
 
 
 @pytest.mark.parametrize("flags", ["", "--bump-revision=1000000000 --mark-compacted"])
@@ -192,7 +218,10 @@ def test_neither_an_empty_nor_an_undetected_restore_opens_a_server(tmp_path: Pat
         tmp_path, DECUBE_STORE_BACKEND="etcd", DECUBE_STORE_ENDPOINTS=etcd.etcd_address
     )
     address = f"unix:{tmp_path}/data/rest.sock"
-    run = partial(succeed, InnerCli({"DECUBE_ADDRESS": address, "XDG_CONFIG_HOME": str(tmp_path)}))
+    run = partial(
+        succeed,
+        InnerCli({"DECUBE_ADDRESS": address, "XDG_CONFIG_HOME": str(tmp_path)}, reason=TOKENS),
+    )
 
     def has_state() -> bool:
         read = {"key": base64.b64encode(KEY).decode()}
@@ -223,13 +252,14 @@ def test_neither_an_empty_nor_an_undetected_restore_opens_a_server(tmp_path: Pat
 def test_the_snapshots_of_an_emptied_etcd_neither_revoke_nor_hide_others(tmp_path: Path) -> None:
     """They have the same cluster id, and a lower or a higher revision.
 
-    The problem list did not show that the etcd was restored.
+    The problem list did not show that the etcd was restored. And the server's own write, which
+    revoked bob's certificates again, made the backup look newer than the snapshot.
     """
     etcd = EtcdProcess(tmp_path)
     server = NodeProcess(
         tmp_path, DECUBE_STORE_BACKEND="etcd", DECUBE_STORE_ENDPOINTS=etcd.etcd_address
     )
-    cli = InnerCli({"DECUBE_ADDRESS": f"unix:{tmp_path}/data/rest.sock"})
+    cli = InnerCli({"DECUBE_ADDRESS": f"unix:{tmp_path}/data/rest.sock"}, reason=TOKENS)
     run = partial(succeed, cli)
 
     def publish_job(name: str) -> None:
@@ -256,7 +286,7 @@ def test_the_snapshots_of_an_emptied_etcd_neither_revoke_nor_hide_others(tmp_pat
             publish_job(f"new-{number}")
         run("snapshots", "create")
 
-        restore_snapshot(etcd, backup, has_new_id=False)
+        restore_snapshot(etcd, backup, "--bump-revision=10", "--mark-compacted", has_new_id=False)
         wait_until(lambda: "old-0" in cli("jobs", "list").stdout, "the data is corrected")
         tokens = json.loads(run("access", "tokens", "list", "-o", "json"))["tokens"]
         assert [token["user"] for token in tokens] == ["ada"]
@@ -289,7 +319,9 @@ def test_a_server_stays_closed_until_it_has_corrected_a_restored_etcd(tmp_path: 
         tmp_path, DECUBE_STORE_BACKEND="etcd", DECUBE_STORE_ENDPOINTS=etcd.etcd_address
     )
     socket = f"{tmp_path}/data/rest.sock"
-    cli = InnerCli({"DECUBE_ADDRESS": f"unix:{socket}", "XDG_CONFIG_HOME": str(tmp_path)})
+    cli = InnerCli(
+        {"DECUBE_ADDRESS": f"unix:{socket}", "XDG_CONFIG_HOME": str(tmp_path)}, reason=TOKENS
+    )
     run = partial(succeed, cli)
     rest = f"http://{server.rest_address}"
 
@@ -326,7 +358,7 @@ def test_a_second_restore_keeps_the_revocations_since_the_first(tmp_path: Path) 
     """Snapshots of the restored cluster were ignored, because it has another id."""
     own = f"127.0.0.1:{free_peer_port()}"
     server = ClusteredServer(tmp_path / "m", own, own, DECUBE_ACCESS_REQUIRED="true")
-    cli = InnerCli({"DECUBE_ADDRESS": f"unix:{server.data}/rest.sock"})
+    cli = InnerCli({"DECUBE_ADDRESS": f"unix:{server.data}/rest.sock"}, reason=MANAGER)
     run, manager = partial(succeed, cli), ("--data-dir", str(server.data))
 
     def back_up_with(*users: str) -> str:

@@ -15,11 +15,12 @@ import pytest
 from tests.support.cli import Cli, InnerCli
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.replication.replicas import Replicas
+from tests.support.users import logged_in
 from tests.support.waiting import WAIT_S_MAX, wait_until
 from tools.servers import DECUBE
 
+from decube.config.secret_file import SecretLines
 from decube.keyring import row as rows
-from decube.keyring.secret_file import SecretLines
 from decube.keyring.sources import IDENTITY_FILE, SECRET_FILE, read_secret_lines, write_secrets
 from decube.kit.exit_codes import ExitCode
 from decube.store.embedded import EmbeddedOptions, EmbeddedStore
@@ -40,13 +41,16 @@ def server_in(directory: Path, **settings: str) -> Orchestrator:
     return Orchestrator(directory, DECUBE_SNAPSHOT_ENABLED="false", **settings)
 
 
-def run(server: NodeProcess, *arguments: str, code: int = 0, typed: str = "") -> str:
-    """Run a command for a server, and return all its output."""
+def run(
+    server: NodeProcess, *arguments: str, code: int = 0, typed: str = "", role: str = ""
+) -> str:
+    """Run a command as a user with a role, or else as the owner, and return all its output."""
     environment = {
         "DECUBE_ADDRESS": server.rest_address,
         "DECUBE_NODE_DATA_DIR": str(server.directory / "data"),
     }
-    done = InnerCli(environment)(*arguments, typed=typed)
+    owner = InnerCli(environment, reason="it works on the files of the server, or prepares them")
+    done = (logged_in(server, role) if role else owner)(*arguments, typed=typed)
     assert done.returncode == code, done.stdout + done.stderr
     return done.stdout + done.stderr
 
@@ -70,9 +74,9 @@ def password(server: Orchestrator) -> str:
     return server.kubectl("get", "secret", "db", "-o", f"go-template={template}")
 
 
-def set_job_secret(server: NodeProcess) -> None:
-    run(server, "jobs", "create", "-f", "-", typed=json.dumps(JOB))
-    run(server, "jobs", "secrets", "set", "j", "KEY", typed="battery")
+def set_job_secret(server: NodeProcess, role: str = "") -> None:
+    run(server, "jobs", "create", "-f", "-", typed=json.dumps(JOB), role=role)
+    run(server, "jobs", "secrets", "set", "j", "KEY", typed="battery", role=role)
 
 
 def secret_id(server: NodeProcess) -> str:
@@ -93,7 +97,7 @@ def lost(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
         assert SECRET_FILE in server.log.read_text(), "the first start names the secret"
         server.kubectl("create", "secret", "generic", "db", "--from-literal=password=horse")
         set_job_secret(server)
-        assert secret_id(server) in run(server, "snapshots", "create", "backup")
+        assert secret_id(server) in run(server, "snapshots", "create", "backup", role="edit")
         assert server.stop() == 0
         yield server
 
@@ -138,18 +142,18 @@ def test_the_saved_copy_opens_the_snapshots_of_all_secrets(tmp_path: Path) -> No
     backups, saved, shown = tmp_path / "backups", tmp_path / "saved", tmp_path / "shown"
     with server_in(tmp_path / "old", DECUBE_SNAPSHOT_LOCATION=str(backups)) as old:
         old.ensure_started()
-        run(old, "snapshots", "create", "before")
-        run(old, "cluster-secret", "save", str(saved))
+        run(old, "snapshots", "create", "before", role="edit")
+        run(old, "cluster-secret", "save", str(saved), role="cluster-admin")
         first = secret_id(old)
         run(old, "cluster-secret", "rotate")
-        run(old, "snapshots", "create", "after")
+        run(old, "snapshots", "create", "after", role="edit")
         with shown.open("w") as output:
             command = [DECUBE, "cluster-secret", "show", "--data-dir", old.directory / "data"]
             subprocess.run(command, stdout=output, check=True, timeout=WAIT_S_MAX)
         # As after the last round of a rotation in the settings.
         file = old.directory / "data" / SECRET_FILE
         write_secrets(file, SecretLines(read_secret_lines(file).confirmed[:1]))
-        run(old, "cluster-secret", "save", str(saved))
+        run(old, "cluster-secret", "save", str(saved), role="cluster-admin")
     assert saved.stat().st_mode & 0o777 == 0o600
     assert read_secret_lines(saved) == read_secret_lines(shown)
     for name, secret in (("before", first), ("after", secret_id(old))):
@@ -203,22 +207,22 @@ def test_restores_in_place_keep_the_keys(lost: Orchestrator, tmp_path: Path) -> 
         server.command += ["--lost-secret", secret_id(lost)]  # it is a new cluster
         server.ensure_started()
         server.kubectl("create", "secret", "generic", "db", "--from-literal=password=own")
-        run(server, "snapshots", "create", "own")
+        run(server, "snapshots", "create", "own", role="edit")
         for command in (("verify", "backup"), ("restore", "backup", "--yes")):
-            assert secret_id(lost) in run(server, "snapshots", *command, code=DENIED)
+            assert secret_id(lost) in run(server, "snapshots", *command, code=DENIED, role="admin")
         assert password(server) == "own"
 
         file.write_text(file.read_text() + run(lost, "cluster-secret", "show"))
-        run(server, "snapshots", "restore", "backup", "--yes")
+        run(server, "snapshots", "restore", "backup", "--yes", role="admin")
         wait_until(lambda: password(server) == "horse", "the Secret of the other cluster is there")
 
         before = secret_id(server)
         run(server, "cluster-secret", "rotate")
         # The server looks at its file only once a second, so this needed the old secret.
-        assert secret_id(server) in run(server, "snapshots", "create", "rotated")
+        assert secret_id(server) in run(server, "snapshots", "create", "rotated", role="edit")
         file.write_text(run(server, "cluster-secret", "show"))
-        assert before in run(server, "snapshots", "verify", "own")
-        run(server, "snapshots", "restore", "own", "--yes")
+        assert before in run(server, "snapshots", "verify", "own", role="edit")
+        run(server, "snapshots", "restore", "own", "--yes", role="admin")
         server.kill()
         server.ensure_started()
         assert password(server) == "own"
@@ -253,7 +257,9 @@ async def test_a_standby_needs_the_secret_once_the_store_has_a_keyring(tmp_path:
     async with Replicas(tmp_path) as replicas:
         primary, standby = replicas["a"], replicas["b"]
         file = primary.directory / "data" / SECRET_FILE
-        await asyncio.to_thread(set_job_secret, primary)
+        await replicas.turn_on_access_control()
+        admin = await replicas.log_in("b", "admin")
+        await asyncio.to_thread(set_job_secret, primary, "admin")
         code = await asyncio.to_thread(standby.running.wait, WAIT_S_MAX)
         assert code == ExitCode.SECRET_MISSING
         assert secret_id(primary) in standby.last_output()
@@ -262,16 +268,17 @@ async def test_a_standby_needs_the_secret_once_the_store_has_a_keyring(tmp_path:
         await replicas.start("b")
 
         def rotate_and_promote() -> None:
+            wait_until(lambda: admin("jobs", "list").returncode == 0, "it accepts logins again")
             run(primary, "cluster-secret", "rotate")
             standby.wait_until_written(standby.log, "the keyring is not usable")
             primary.kill()
             assert secret_id(primary) in run(
-                standby, "replication", "promote", "--yes", code=DENIED
+                standby, "replication", "promote", "--yes", code=DENIED, role="admin"
             )
             assert secret_id(primary) in run(standby, "health", code=7)
             shutil.copy(file, standby.directory / "data")
-            run(standby, "replication", "promote", "--yes")
-            run(standby, "jobs", "secrets", "rotate")
+            run(standby, "replication", "promote", "--yes", role="admin")
+            run(standby, "jobs", "secrets", "rotate", role="admin")
 
         await asyncio.to_thread(rotate_and_promote)
 
@@ -298,7 +305,8 @@ def test_root_follows_no_link_of_the_servers_user_to_its_own_files(tmp_path: Pat
     victim.write_text(IDENTITY)
     (data / SECRET_FILE).symlink_to(victim)
     shutil.chown(data, "nobody")
-    done = Cli({})("cluster-secret", "rotate", "--data-dir", str(data))
+    cli = Cli(reason="it rewrites the server's file")
+    done = cli("cluster-secret", "rotate", "--data-dir", str(data))
     assert (done.returncode, victim.read_text()) == (DENIED, IDENTITY), done.stderr
 
 
@@ -310,7 +318,8 @@ def test_root_rotates_a_file_whose_owner_or_group_differs_from_its_directory(use
         file = Path(data, SECRET_FILE)
         write_secrets(file, SecretLines((IDENTITY,)), owner=(entry.pw_uid, entry.pw_gid))
         shutil.chown(data, "nobody", 0)
-        done = Cli({})("cluster-secret", "rotate", "--data-dir", data)
+        cli = Cli(reason="it rewrites the server's file")
+        done = cli("cluster-secret", "rotate", "--data-dir", data)
         assert done.returncode == 0, done.stderr
         assert read_secret_lines(file).confirmed[1:] == (IDENTITY,)
         assert (file.stat().st_uid, file.stat().st_gid) == (entry.pw_uid, entry.pw_gid)

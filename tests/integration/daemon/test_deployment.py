@@ -19,6 +19,7 @@ from tests.support.node import DECUBE, NodeProcess
 from tests.support.peers import etcd_of
 from tests.support.processes.systemd_unit import command_under, unit_settings
 from tests.support.tools import require
+from tests.support.users import logged_in, turn_on_access_control
 from tests.support.waiting import wait_until
 from tools.ports import free_port
 
@@ -108,13 +109,29 @@ def test_background_threads_may_lower_their_priority() -> None:
 
 
 @pytest.mark.requires("systemd-analyze", "libseccomp")
+def test_a_child_may_be_prepared_before_its_program_starts() -> None:
+    """The unit rejected uvloop's `setuid`, so that neither restic, Helm nor Git could start."""
+    program = """
+import asyncio, os, uvloop
+async def start():
+    return await (await asyncio.create_subprocess_exec("true", preexec_fn=os.getpid)).wait()
+exit(uvloop.run(start()))
+"""
+    subprocess.run(command_under(UNIT, [sys.executable, "-c", program]), check=True, timeout=60)
+
+
+@pytest.mark.requires("systemd-analyze", "libseccomp")
 def test_a_server_works_under_the_units_filter(tmp_path: Path) -> None:
     with NodeProcess(tmp_path) as node:
         node.command = command_under(UNIT, node.command)
         node.ensure_started()
-        cli = Cli({"DECUBE_ADDRESS": node.rest_address, "DECUBE_ENDPOINTS": node.etcd_address})
+        cli = Cli(
+            {"DECUBE_ADDRESS": node.rest_address, "DECUBE_ENDPOINTS": node.etcd_address},
+            reason="a login does not apply to the etcd port",
+        )
         assert cli("kv", "put", "a", "b").returncode == 0
-        assert cli("snapshots", "create").returncode == 0
+        turn_on_access_control(node)
+        logged_in(node, "edit").succeed("snapshots", "create")
         assert node.stop() == 0
 
 
@@ -129,8 +146,8 @@ def test_a_machine_of_a_cluster_works_under_the_units_filter(tmp_path: Path) -> 
     with NodeProcess(tmp_path, **settings) as node:
         node.command = command_under(UNIT, node.command)
         node.ensure_started()
-        cli = Cli({"DECUBE_ADDRESS": node.rest_address, "DECUBE_ENDPOINTS": node.etcd_address})
-        assert cli("pods", "create", "a").returncode == 0
+        turn_on_access_control(node)
+        logged_in(node, "edit").succeed("pods", "create", "a")
         assert node.stop() == 0
 
 

@@ -34,7 +34,9 @@ def rejected(
     data: Path, *arguments: str, code: int, **environment: str
 ) -> subprocess.CompletedProcess[str]:
     """Run `decube up`, which must fail with this exit code and a hint; return the result."""
-    cli = Cli({**FREE, "DECUBE_NODE_DATA_DIR": str(data), **environment})
+    cli = Cli(
+        {**FREE, "DECUBE_NODE_DATA_DIR": str(data), **environment}, reason="it starts a server"
+    )
     done = cli("up", *arguments)
     assert done.returncode == code, (done.returncode, done.stdout, done.stderr)
     assert "Traceback" not in done.stderr
@@ -133,7 +135,7 @@ def test_two_listeners_at_one_address_are_rejected_before_anything_is_opened(
         "DECUBE_API_GRPC_ADDRESS": "0.0.0.0:7",
     }
     for command in (("up",), ("config", "check")):
-        done = Cli(given)(*command)
+        done = Cli(given, reason="it starts a server")(*command)
         assert done.returncode == 2
         assert "api.grpc.address: 0.0.0.0:7 is taken by api.rest.address" in done.stderr
     assert not (tmp_path / "data").exists()
@@ -208,15 +210,19 @@ def test_a_read_only_file_system_is_reported(tmp_path: Path) -> None:
 
 def test_damaged_data_is_reported_with_file_and_offset(node: NodeProcess) -> None:
     node.ensure_started()
-    assert Cli({"DECUBE_ENDPOINTS": node.etcd_address})("kv", "put", "a", "b" * 64).returncode == 0
-    assert Cli({"DECUBE_ENDPOINTS": node.etcd_address})("kv", "put", "c", "d" * 64).returncode == 0
+    etcd = Cli({"DECUBE_ENDPOINTS": node.etcd_address}, reason="the etcd port has no logins")
+    etcd.succeed("kv", "put", "a", "b" * 64)
+    etcd.succeed("kv", "put", "c", "d" * 64)
     node.stop()
     segment = max((node.directory / "data" / "etcd" / "wal").glob("*.log"))
     content = bytearray(segment.read_bytes())
     offset = content.index(b"b" * 64)
     content[offset] ^= 1
     segment.write_bytes(content)
-    done = Cli({**FREE, "DECUBE_NODE_DATA_DIR": str(node.directory / "data")})("up")
+    cli = Cli(
+        {**FREE, "DECUBE_NODE_DATA_DIR": str(node.directory / "data")}, reason="it starts a server"
+    )
+    done = cli("up")
     assert done.returncode == 12, done.stderr
     assert segment.name in done.stderr
     assert "damaged at byte" in done.stderr
@@ -233,7 +239,11 @@ def test_unreachable_endpoints_are_reported_in_time(tmp_path: Path) -> None:
 
 
 def test_a_bad_configuration_is_rejected_before_anything_is_touched(tmp_path: Path) -> None:
-    done = Cli({"DECUBE_NODE_DATA_DIR": str(tmp_path / "data"), "DECUBE_API_RST": "1"})("up")
+    cli = Cli(
+        {"DECUBE_NODE_DATA_DIR": str(tmp_path / "data"), "DECUBE_API_RST": "1"},
+        reason="it starts a server",
+    )
+    done = cli("up")
     assert done.returncode == 2
     assert "DECUBE_API_RST: no such setting; did you mean" in done.stderr
     assert not (tmp_path / "data").exists()

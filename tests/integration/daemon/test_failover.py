@@ -6,25 +6,27 @@ import json
 import os
 import shlex
 import signal
+import socket
 import subprocess
 import tempfile
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pytest
-from tests.support.access.secured import laptop, owner_of, printed_login, secure, succeed
-from tests.support.cli import Cli
+from tests.support.access.secured import secure, succeed
+from tests.support.cli import Cli, InnerCli
 from tests.support.replication.three_machines import ClusteredServer, three_machines
 from tests.support.tools import require
+from tests.support.users import as_owner, logged_in
 from tests.support.waiting import pause, wait_until
 
 from decube.client.kubernetes.kubeconfig import read_client_certificate
 from decube.client.rest import RestClient
 from decube.client.servers import read_connection_details
 from decube.client.tls import ClientTls
-from decube.daemon.peer_files.protocol import PATH
 from decube.kit.http.connections import BlockingConnection
+from decube.peer_files.protocol import PATH
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -41,25 +43,23 @@ command: [sh, -c, 'sort "$text" > "$DECUBE_RESULTS/sorted"']
 env_vars: {args: [{name: text, type: file}]}
 results: [sorted]
 """
+EXECUTOR_MACHINE = Cli(reason="an executor has its own token")
 
 
 class Cluster(NamedTuple):
     servers: tuple[ClusteredServer, ...]
-    directory: Path
 
     def log_in(self, user: str) -> Cli:
-        """Return the commands of a new administrator, who prefers the first server."""
-        cli = laptop(self.directory / user)
-        succeed(cli, *printed_login(owner_of(self.servers[0]), user, "--group", "system:masters"))
-        return cli
+        """Return the commands of a new user with the role `edit`, who prefers the first server."""
+        return logged_in(self.servers[0], "edit", user=user)
 
 
 @pytest.fixture(scope="module")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     directory = tmp_path_factory.mktemp("failover")
     with three_machines(directory, prepare=secure) as servers:
-        succeed(owner_of(servers[0]), "jobs", "create", "-f", "-", typed=JOB)
-        yield Cluster(servers, directory)
+        succeed(logged_in(servers[0], "admin"), "jobs", "create", "-f", "-", typed=JOB)
+        yield Cluster(servers)
 
 
 @pytest.fixture
@@ -90,7 +90,9 @@ def ask_for_files(server: ClusteredServer, identity: str, **body: str) -> int:
 def executor(cluster: Cluster, name: str) -> Iterator[list[str]]:
     """Yield the arguments of an executor that is given only the first server."""
     first = cluster.servers[0]
-    printed = succeed(owner_of(first), "access", "tokens", "create", "--executor", name)
+    printed = logged_in(first, "cluster-admin").succeed(
+        "access", "tokens", "create", "--executor", name
+    )
     arguments = shlex.split(printed)[1:]
     arguments[arguments.index("--server") + 1] = first.rest_address
     with world_readable_directory() as directory:
@@ -165,27 +167,30 @@ def test_only_servers_read_files_and_only_logs_and_snapshots(cluster: Cluster) -
 
 
 def test_every_server_has_all_snapshots(cluster: Cluster, tmp_path: Path) -> None:
-    first, second, third = map(owner_of, cluster.servers)
+    roles = ("edit", "edit", "cluster-admin")
+    first, second, third = map(logged_in, cluster.servers, roles, strict=True)
     created = succeed(first, "snapshots", "create", "on-first", "-o", "name").strip()
     assert "on-first" in succeed(second, "snapshots", "list")
     succeed(second, "snapshots", "verify", "on-first")
     succeed(third, "snapshots", "download", "on-first", str(tmp_path / "copy.tar"))
-    succeed(third, "snapshots", "delete", "on-first", "--yes")
+    admin = logged_in(cluster.servers[1], "admin")
+    succeed(admin, "snapshots", "delete", "on-first", "--yes")
     assert not list((cluster.servers[0].data / "snapshots").iterdir())
     for snapshot in (created, "on-first"):
         for command in (("get", snapshot), ("delete", snapshot, "--yes")):
-            assert "a server that is down may have it" in second("snapshots", *command).stderr
-    assert "lost with its machine" in succeed(second, "status")
-    succeed(second, "kv", "put", "greeting", "hello")
-    succeed(second, "cluster", "status")
+            assert "a server that is down may have it" in admin("snapshots", *command).stderr
+    assert "lost with its machine" in logged_in(cluster.servers[1], "view").succeed("status")
+    owner = as_owner(cluster.servers[1], reason="no login applies to etcd and its manager")
+    succeed(owner, "kv", "put", "greeting", "hello")
+    succeed(owner, "cluster", "status")
 
 
 def test_files_of_runs_pass_between_servers(cluster: Cluster, tmp_path: Path) -> None:
     """The upload is on the second server, the executor on the first, the download on the third."""
-    _, second, third = map(owner_of, cluster.servers)
-    succeed(second, "jobs", "create", "-f", "-", typed=SORT_JOB)
+    second, third = logged_in(cluster.servers[1], "edit"), logged_in(cluster.servers[2], "view")
+    succeed(logged_in(cluster.servers[1], "admin"), "jobs", "create", "-f", "-", typed=SORT_JOB)
     (tmp_path / "text").write_text("b\na\n")
-    with executor(cluster, "sorter") as arguments, Cli().start(*arguments):
+    with executor(cluster, "sorter") as arguments, EXECUTOR_MACHINE.start(*arguments):
         upload = ("--upload", f"text={tmp_path}/text", "--wait", "-o", "name")
         run = succeed(second, "jobs", "run", "sort", *upload).strip()
     assert succeed(third, "jobs", "download", run, "sorted", "--to", "-") == "a\nb\n"
@@ -196,9 +201,9 @@ def test_clients_continue_when_their_server_loses_power(cluster: Cluster) -> Non
     ada = cluster.log_in("ada")
     with executor(cluster, "one") as arguments, kubeconfig_of(ada) as kubeconfig:
         data = Path(arguments[-1])
-        with Cli().start(*arguments):
+        with EXECUTOR_MACHINE.start(*arguments):
             earlier = start_run(ada, data.with_name("earlier"))
-            finish_run(owner_of(second), earlier, data.with_name("earlier"))
+            finish_run(logged_in(second, "view"), earlier, data.with_name("earlier"))
             run = start_run(ada, data.with_name("done"))
             assert kubectl(kubeconfig, "get", "--raw", "/version").returncode == 0
             first.cut_power()
@@ -206,7 +211,7 @@ def test_clients_continue_when_their_server_loses_power(cluster: Cluster) -> Non
                 lambda: ada("apply", "-f", "-", typed=CONFIG_MAP % "a").returncode == 0, "a write"
             )
         # The executor was killed, and its only configured server is still dead.
-        with Cli().start(*arguments):
+        with EXECUTOR_MACHINE.start(*arguments):
             finish_run(ada, run, data.with_name("done"))
         assert kubectl(kubeconfig, "get", "configmap", "a").returncode == 0
         succeed(ada, "get", "configmap", "a", "--kubeconfig", str(kubeconfig))
@@ -215,14 +220,72 @@ def test_clients_continue_when_their_server_loses_power(cluster: Cluster) -> Non
         assert "jobs.log_location" in lost
 
 
+@contextmanager
+def dropping_packets(*ports: int) -> Iterator[None]:
+    """Let ports ignore new connections, as a dead machine does: their queues are full."""
+    with ExitStack() as stack:
+        for address in (("127.0.0.1", port) for port in ports):
+            stack.enter_context(socket.create_server(address, backlog=0))
+            stack.enter_context(socket.create_connection(address))
+        yield
+
+
+def log_in_before_growth(cluster: Cluster, user: str) -> Cli:
+    """Return a user whose login and `$KUBECONFIG` are from when there was only the first server."""
+    first = cluster.servers[0]
+    cli = logged_in(first, "edit", user=user)
+    only_server = f"127.0.0.1:{first.ports['kubernetes']}"
+    kubeconfig = cli.succeed("kubeconfig", "--server", only_server, "-o", "name").strip()
+    file = Path(cli.environment["XDG_CONFIG_HOME"]) / "decube/logins.json"
+    stored = json.loads(file.read_text())
+    stored["servers"][stored["current"]] = [stored["current"]]
+    file.write_text(json.dumps(stored))
+    return cli.with_variables(KUBECONFIG=kubeconfig)
+
+
+def test_a_login_outlives_the_server_that_it_names(cluster: Cluster) -> None:
+    """With `DECUBE_ADDRESS` and in `doctor` it learned no servers, and `$KUBECONFIG` had one."""
+    first, second, _ = cluster.servers
+    named = f"https://{first.rest_address}"
+    eve, dan, absent = (log_in_before_growth(cluster, user) for user in ("eve", "dan", "absent"))
+    addressed = eve.with_variables(DECUBE_ADDRESS=named, KUBECONFIG="")
+    addressed.succeed("whoami")
+    dan("doctor", "cluster/server")
+    first.cut_power()
+    wait_until(
+        lambda: addressed("apply", "-f", "-", typed=CONFIG_MAP % "c").returncode == 0, "a write"
+    )
+    assert f"{named} does not respond" in addressed.in_own_process()("jobs", "list").stderr
+    with addressed.start("get", "configmap", "c", "--watch", "-o", "name") as watch:
+        assert watch.stdout is not None
+        assert watch.stdout.readline() == "configmap/c\n"
+    assert not dan("get", "configmap", "c").stderr
+    assert "ok       cluster/workloads" in dan.succeed("doctor", "cluster/workloads")
+    # These ask about one server, so another one must not answer in its place.
+    for command in (("health", "--address", named), ("status",), ("replication", "status")):
+        assert f"cannot reach {named}:" in addressed(*command).stderr
+
+    # Nothing has told this login of the other servers. One address is enough, without a token.
+    assert "decube login --address URL" in absent("whoami").stderr
+    absent.succeed("login", "--address", f"https://{second.rest_address}")
+    absent.succeed("get", "configmap", "c")
+
+    with dropping_packets(first.ports["rest"], first.ports["kubernetes"]):
+        addressed.succeed("get", "configmap", "c")
+        with kubeconfig_of(eve) as kubeconfig:
+            assert kubectl(kubeconfig, "get", "configmap", "c").returncode == 0
+
+
 @pytest.mark.slow
 def test_clients_leave_a_server_that_hangs(cluster: Cluster) -> None:
-    first, owner = cluster.servers[0], owner_of(cluster.servers[0])
+    first = cluster.servers[0]
+    data = {"DECUBE_NODE_DATA_DIR": str(first.data), "XDG_CONFIG_HOME": f"{first.directory}/home"}
+    owner = InnerCli(data | {"KUBECONFIG": ""}, reason="the owner's kubeconfig must fail over too")
     bob = cluster.log_in("bob")
     with (
         executor(cluster, "two") as arguments,
         kubeconfig_of(owner) as kubeconfig,
-        Cli().start(*arguments),
+        EXECUTOR_MACHINE.start(*arguments),
     ):
         done = Path(arguments[-1]).with_name("done")
         run = start_run(bob, done)

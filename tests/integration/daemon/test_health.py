@@ -11,8 +11,10 @@ import httpx2
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from tests.support.cli import Cli
 from tests.support.pb.etcd import rpc_pb2_grpc
+from tests.support.users import logged_in, turn_on_access_control
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
+from decube.model.reserved_keys import OWNER_HEADER, OWNER_TOKEN_FILE
 from decube.pb.etcd import rpc_pb2
 
 if TYPE_CHECKING:
@@ -39,12 +41,15 @@ def health_over_grpc(node: NodeProcess) -> set[int]:
 def set_alarm(node: NodeProcess, action: rpc_pb2.AlarmRequest.AlarmAction) -> None:
     with grpc.insecure_channel(node.etcd_address) as channel:
         request = rpc_pb2.AlarmRequest(action=action, alarm=rpc_pb2.NOSPACE)
-        rpc_pb2_grpc.MaintenanceStub(channel).Alarm(request)
+        token = (node.directory / "data" / OWNER_TOKEN_FILE).read_text().strip()
+        rpc_pb2_grpc.MaintenanceStub(channel).Alarm(request, metadata=((OWNER_HEADER, token),))
 
 
 def test_a_server_whose_store_stopped_writing_is_unhealthy(node: NodeProcess) -> None:
     node.ensure_started()
     assert (health(node).status_code, health_over_grpc(node)) == (200, {SERVING})
+    turn_on_access_control(node)
+    viewer = logged_in(node, "view")
     shutil.rmtree(node.directory / "data")
     wait_until(lambda: health(node).status_code == 503, "REST reports it")
     reported = health(node, "?exclude=NOSPACE").json()
@@ -52,7 +57,7 @@ def test_a_server_whose_store_stopped_writing_is_unhealthy(node: NodeProcess) ->
     assert "the data directory was removed" in reported["reason"]
     assert {"timestamp", "is_leader"} <= reported.keys()
     wait_until(lambda: health_over_grpc(node) == {NOT_SERVING}, "gRPC reports it")
-    status = Cli({"DECUBE_ADDRESS": node.rest_address})("status")
+    status = viewer("status")
     assert status.returncode == 7
     assert "unhealthy" in status.stdout
     assert "the data directory was removed" in status.stdout
@@ -60,7 +65,8 @@ def test_a_server_whose_store_stopped_writing_is_unhealthy(node: NodeProcess) ->
 
 def test_the_alarm_nospace_makes_a_server_unhealthy_unless_excluded(node: NodeProcess) -> None:
     node.ensure_started()
-    cli = Cli({"DECUBE_ADDRESS": node.rest_address})
+    turn_on_access_control(node)
+    cli = logged_in(node, "view")
     set_alarm(node, rpc_pb2.AlarmRequest.ACTIVATE)
     response = health(node)
     assert response.status_code == 503
@@ -88,8 +94,14 @@ def test_the_alarm_nospace_makes_a_server_unhealthy_unless_excluded(node: NodePr
 def test_a_probe_of_a_named_data_directory_needs_no_settings(node: NodeProcess) -> None:
     node.ensure_started()
     misspelled = {"DECUBE_NO_SUCH_SETTING": "1"}
-    running = Cli({"DECUBE_NODE_DATA_DIR": str(node.directory / "data"), **misspelled})
+    running = Cli(
+        {"DECUBE_NODE_DATA_DIR": str(node.directory / "data"), **misspelled},
+        reason="a probe runs on the server's machine",
+    )
     assert running("health").stdout == "healthy\n"
     # Without a server there, the settings may be the reason.
-    missing = Cli({"DECUBE_NODE_DATA_DIR": str(node.directory / "other"), **misspelled})
+    missing = Cli(
+        {"DECUBE_NODE_DATA_DIR": str(node.directory / "other"), **misspelled},
+        reason="a probe runs on the server's machine",
+    )
     assert "DECUBE_NO_SUCH_SETTING: no such setting" in missing("health").stderr

@@ -17,12 +17,16 @@ if TYPE_CHECKING:
     from tests.support.node import NodeProcess
 
 
+def etcd_client(node: NodeProcess) -> Cli:
+    return Cli({"DECUBE_ENDPOINTS": node.etcd_address}, reason="the etcd port has no logins")
+
+
 def put(node: NodeProcess) -> None:
-    assert Cli({"DECUBE_ENDPOINTS": node.etcd_address})("kv", "put", "a", "kept").returncode == 0
+    etcd_client(node).succeed("kv", "put", "a", "kept")
 
 
 def assert_kept(node: NodeProcess) -> None:
-    done = Cli({"DECUBE_ENDPOINTS": node.etcd_address})("kv", "get", "a")
+    done = etcd_client(node)("kv", "get", "a")
     assert "kept" in done.stdout, done.stderr
 
 
@@ -79,7 +83,7 @@ def test_the_suggested_command_creates_a_pair_that_works(node: NodeProcess, tmp_
     }
     hint = failed_start(node, 27)
     inspect, issue = re.findall(r"`decube ([^`]+)`", hint)
-    cli, here = Cli(), ("--dir", str(tmp_path))
+    cli, here = Cli(reason="it needs no server"), ("--dir", str(tmp_path))
     assert cli(*shlex.split(inspect.replace("FILE", str(cert_file)))).returncode != 0
     assert cli("certs", "init", *here).returncode == 0
     typed = issue.replace("NAME", "node-1").replace("HOST", "127.0.0.1")
@@ -94,7 +98,7 @@ def test_a_directory_in_use_is_free_when_its_server_has_stopped(node: NodeProces
     put(node)
     free = dict.fromkeys(("DECUBE_API_REST_ADDRESS", "DECUBE_API_GRPC_ADDRESS"), "127.0.0.1:0")
     given = {**node.environment, **free, "DECUBE_NODE_LISTEN_ADDRESS": "127.0.0.1:0"}
-    second = Cli(given)("up")
+    second = Cli(given, reason="it starts a server")("up")
     assert second.returncode == 20
     assert "stop that server first" in second.stderr
     node.stop()

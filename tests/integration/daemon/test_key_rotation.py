@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any
 
 import httpx2
 import pytest
-from tests.support.cli import InnerCli
 from tests.support.nodes.agent import Agent, Cluster
 from tests.support.nodes.containerd import IMAGE, private_containerd
 from tests.support.nodes.simulated_runtime import SimulatedRuntime
+from tests.support.users import as_owner, laptop_beside, logged_in
 from tests.support.waiting import wait_until
 from tools.servers import DECUBE
 
@@ -35,12 +35,14 @@ from decube.kit.crypto.ca import LeafRequest, Validity, issue_certificate
 from decube.kit.crypto.pem import load_pem_pair
 from decube.kit.errors import Denied
 from decube.kube.service_accounts import TOKEN_SECRET_TYPE
-from decube.machine_plans.types import Report
+from decube.machine_updates.types import Report
 from decube.model import https
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
+
+    from tests.support.cli import InnerCli
 
 LEAKED = "the-identity-secret-that-has-leaked-0123456789"
 SECRETS = "/api/v1/namespaces/default/secrets"
@@ -61,13 +63,17 @@ class Server(Cluster):
             DECUBE_SECURITY_RELOAD_INTERVAL="100ms",
             DECUBE_ACCESS_REQUIRED="true",
         )
-        self.cli = InnerCli({"DECUBE_NODE_DATA_DIR": str(self.data), "KUBECONFIG": ""})
+        self.owner = as_owner(self, reason="nobody can log in before the server is healthy")
+
+    @property
+    def cli(self) -> InnerCli:
+        return logged_in(self, "cluster-admin")
 
     def begin(self) -> None:
         self.start()
         # Until then, commands would not find it.
         wait_until(lambda: read_secured_server(self.data) is not None, "it is ready", WAIT_S_MAX)
-        wait_until(lambda: self.cli("health").returncode == 0, "it is healthy", WAIT_S_MAX)
+        wait_until(lambda: self.owner("health").returncode == 0, "it is healthy", WAIT_S_MAX)
 
     def decube(self, *arguments: str) -> str:
         done = self.cli(*arguments)
@@ -220,6 +226,32 @@ def test_a_node_its_pod_and_an_executor_follow_the_replacement_of_all_keys(tmp_p
 
 
 @pytest.mark.timeout(300)
+def test_only_nodes_that_do_not_answer_are_left_behind(tmp_path: Path) -> None:
+    """`--ignore nodes` locked out all nodes, and named none."""
+
+    def report(name: str, status: str) -> None:
+        conditions = [{"type": "Ready", "status": status}]
+        node = {"metadata": {"name": name}, "status": {"conditions": conditions}}
+        server.call("PUT", f"/api/v1/nodes/{name}/status", node)
+
+    with Server(tmp_path) as server:
+        server.begin()
+        for name, status in {"ready": "True", "unready": "False", "down": "Unknown"}.items():
+            server.call("POST", "/api/v1/nodes", {"metadata": {"name": name}})
+            report(name, status)
+        server.decube("keyring", "rotate", "ca", "--ignore", "nodes", "--no-wait")
+        server.decube("keyring", "finish", "--force", "--no-wait")
+        server.wait_for_dependents("ca", "nodes/ready", "nodes/unready")
+        assert server.key("ca")["phase"] == "trust"
+
+        server.call("DELETE", "/api/v1/nodes/ready")
+        report("unready", "Unknown")
+        wait_until(lambda: server.key("ca")["phase"] == "done", "it has ended", WAIT_S_MAX)
+        assert server.key("ca")["left_behind"] == ["nodes/down", "nodes/unready"]
+        assert "nodes/down: was down, and needs `decube join`" in server.decube("keyring", "status")
+
+
+@pytest.mark.timeout(300)
 def test_the_holder_of_a_leaked_key_gains_nothing_from_its_replacement(tmp_path: Path) -> None:
     with Server(tmp_path) as server:
         server.begin()
@@ -329,7 +361,7 @@ def test_a_login_private_names_and_token_secrets_follow(tmp_path: Path) -> None:
         server.begin()
         create = ("access", "tokens", "create", "ada", "--group", "system:masters", "-o", "json")
         token = json.loads(server.decube(*create))["token"]
-        ada = InnerCli({"XDG_CONFIG_HOME": str(tmp_path / "ada"), "KUBECONFIG": ""})
+        ada = laptop_beside(server, tmp_path / "ada")
         address, pin = f"https://{server.rest_address}", server.key("ca")["id"]
         login = ada("login", "--address", address, "--ca-fingerprint", pin, "--token", token)
         assert login.returncode == 0, login.stderr

@@ -124,7 +124,9 @@ def test_open_watches_of_etcd_clients_do_not_delay_the_stop(node: NodeProcess) -
     # The stop would take this time if it waited for the watch.
     node.environment = {**node.environment, "DECUBE_NODE_SHUTDOWN_TIMEOUT": "1h"}
     node.ensure_started()
-    etcd = Cli({"DECUBE_ENDPOINTS": node.etcd_address})
+    etcd = Cli(
+        {"DECUBE_ENDPOINTS": node.etcd_address}, reason="a login does not apply to the etcd port"
+    )
     put = json.loads(etcd("kv", "put", "a", "1", "-o", "json").stdout)
     with etcd.start("kv", "watch", "a", "--rev", str(put["revision"])) as watch:
         assert watch.stdout is not None
@@ -160,7 +162,10 @@ def refuses(address: str) -> bool:
 
 @pytest.mark.cold_start
 def test_a_signal_during_the_start_exits_0(tmp_path: Path) -> None:
-    cli = Cli({"DECUBE_NODE_DATA_DIR": str(tmp_path), "DECUBE_STORE_CONNECT_TIMEOUT": "1h"})
+    cli = Cli(
+        {"DECUBE_NODE_DATA_DIR": str(tmp_path), "DECUBE_STORE_CONNECT_TIMEOUT": "1h"},
+        reason="it starts a server",
+    )
     with cli.start("up", "--endpoints", "127.0.0.1:1") as node:
         wait_until(lambda: lock_pid(tmp_path) == node.pid, "the server locked its directory")
         wait_until(lambda: handles(node.pid, signal.SIGTERM), "the server handles signals")
@@ -291,7 +296,8 @@ def test_a_server_without_its_data_directory_rejects_writes(node: NodeProcess) -
 def test_a_terminal_gets_a_banner(tmp_path: Path) -> None:
     ports = [f"--{name}-address=127.0.0.1:0" for name in ("rest", "grpc", "etcd")]
     arguments = ("up", f"--data-dir={tmp_path}", *ports)
-    code, shown = Cli().on_a_terminal(*arguments, typed="\x03", after="Stop: Ctrl-C")
+    cli = Cli(reason="it starts a server")
+    code, shown = cli.on_a_terminal(*arguments, typed="\x03", after="Stop: Ctrl-C")
     assert code == 0
     assert "Web page   http://127.0.0.1:" in shown
     assert "kubectl    off without --orchestrator" in shown

@@ -174,7 +174,7 @@ def test_the_panels_of_the_dashboard_do_not_overlap() -> None:
 
 
 def test_the_guide_has_an_action_for_each_alert() -> None:
-    page = (MONITORING.parents[1] / "docs/operate/deploy.md").read_text()
+    page = (MONITORING.parents[1] / "docs/reference/monitoring-reference.md").read_text()
     groups = yaml.safe_load((MONITORING / "alerts.yaml").read_text())["groups"]
     alerts = {rule["alert"] for group in groups for rule in group["rules"]}
     assert alerts == set(re.findall(r"`(Decube\w+)`", page))

@@ -15,6 +15,7 @@ from tests.support.cli import InnerCli
 from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.node import NodeProcess
 from tests.support.package_copy import PackageCopy
+from tests.support.users import logged_in, turn_on_access_control
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
 if TYPE_CHECKING:
@@ -28,11 +29,12 @@ def test_a_server_reports_it_and_stays_healthy(tmp_path: Path) -> None:
     package = PackageCopy(tmp_path / "site")
     with NodeProcess(tmp_path, **package.environment) as server:
         server.ensure_started()
-        decube = InnerCli({"DECUBE_ADDRESS": server.rest_address})
+        turn_on_access_control(server)
+        decube = logged_in(server, "view")
         assert REPORT not in decube("status").stdout
         package.replace()
         assert REPORT in decube("status").stdout
-        assert REPORT in decube("doctor", "--data-dir", str(tmp_path / "data")).stdout
+        assert REPORT in decube("doctor").stdout
         assert httpx2.get(f"http://{server.rest_address}/health").is_success
         with (
             grpc.insecure_channel(server.grpc_address) as channel,
@@ -52,7 +54,10 @@ def test_an_executor_finishes_its_job_and_is_listed_until_its_restart(tmp_path: 
     ):
         server.ensure_started()
         executor.start(environment=package.environment)
-        decube = InnerCli({"DECUBE_ADDRESS": server.rest_address})
+        decube = InnerCli(
+            {"DECUBE_ADDRESS": server.rest_address},
+            reason="it replaces the package of an executor that has no token",
+        )
 
         def is_listed() -> bool:
             report = decube("doctor", "--data-dir", str(tmp_path / "data")).stdout

@@ -7,7 +7,7 @@ import socket
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.cli import Cli
+from tests.support.users import logged_in, turn_on_access_control
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -52,7 +52,8 @@ def test_peers_without_a_role_are_a_standing_problem(node: NodeProcess, peers: s
     """Servers that listed each other were healthy, and each had a store of its own."""
     node.environment = {**node.environment, "DECUBE_NODE_PEER_ADDRESSES": peers}
     node.ensure_started()
-    cli = Cli({"DECUBE_ADDRESS": node.rest_address})
+    turn_on_access_control(node)
+    cli = logged_in(node, "view")
     health = ("health", "--address", node.rest_address)
     wait_until(lambda: cli(*health).returncode == 7, "the server is unhealthy")
     for command in (health, ("status",)):

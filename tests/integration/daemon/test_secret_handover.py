@@ -9,20 +9,20 @@ from typing import TYPE_CHECKING
 
 import pyrage
 import pytest
-from tests.support.cli import InnerCli
 from tests.support.node import EtcdProcess
 from tests.support.old_release import extract_old_program
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.replication.replicas import Replicas
 from tests.support.store.backends import embedded
+from tests.support.users import as_owner, logged_in
 from tests.support.waiting import wait_until
 
+from decube.config.secret_file import SecretLines
 from decube.config.settings import Settings
 from decube.keyring import handover
 from decube.keyring import row as rows
 from decube.keyring.handover import PREFIX, SecretHandover
 from decube.keyring.keys import Keys
-from decube.keyring.secret_file import SecretLines
 from decube.keyring.sources import (
     IDENTITY_FILE,
     JOBS_FILE,
@@ -61,7 +61,7 @@ def write_key_files(directory: Path, *, identity: str = "", jobs: str = "") -> S
 
 
 @pytest.mark.slow
-def test_servers_of_one_etcd_are_upgraded_in_turn(tmp_path: Path) -> None:
+def test_servers_of_one_etcd_with_different_key_files_are_upgraded(tmp_path: Path) -> None:
     """The second one exited with 29 until its owner had copied the secret."""
     old_program = extract_old_program(tmp_path)
     with ExitStack() as stack:
@@ -79,6 +79,7 @@ def test_servers_of_one_etcd_are_upgraded_in_turn(tmp_path: Path) -> None:
             server.command[0] = program
         for server in servers.values():
             server.stop()
+        for server in servers.values():
             server.ensure_started()
         assert secret_of(servers["a"]) == secret_of(servers["b"])
         template = "go-template={{range .items}}{{.data.by | base64decode}}{{end}}"
@@ -93,7 +94,7 @@ async def test_a_standby_gets_the_secret_of_its_primary(tmp_path: Path) -> None:
     primary, standby = replicas["a"], replicas["b"]
 
     def check() -> None:
-        cli = InnerCli({"DECUBE_ADDRESS": primary.rest_address})
+        cli = logged_in(primary, "admin")
         assert cli("jobs", "create", "-f", "-", typed=JOB).returncode == 0
         assert cli("jobs", "secrets", "set", "j", "KEY", typed="battery").returncode == 0
         wait_until(lambda: secret_of(standby) == secret_of(primary), "the standby has the secret")
@@ -101,11 +102,17 @@ async def test_a_standby_gets_the_secret_of_its_primary(tmp_path: Path) -> None:
         (standby.directory / "data" / SECRET_FILE).unlink()
         standby.ensure_started()  # as one that is upgraded after its primary
         primary.kill()
-        standby.promote()
-        cli = InnerCli({"DECUBE_ADDRESS": standby.rest_address})
-        assert cli("jobs", "secrets", "rotate").returncode == 0
+        owner = as_owner(
+            standby, reason="a restarted standby may accept no token without a primary"
+        )
+        owner.succeed("replication", "promote", "--yes")
+        cli = logged_in(standby, "admin")
+        wait_until(lambda: cli("jobs", "list").returncode == 0, "it accepts logins again")
+        cli.succeed("jobs", "secrets", "rotate")
 
     async with replicas:
+        await replicas.turn_on_access_control()
+        await replicas.log_in("b", "admin")
         await asyncio.to_thread(check)
 
 

@@ -12,6 +12,7 @@ import httpx2
 import pytest
 from tests.support.cli import Cli
 from tests.support.node import EtcdProcess, NodeProcess
+from tests.support.users import logged_in, turn_on_access_control
 from tests.support.waiting import WAIT_S_MAX, pause, wait_until
 
 if TYPE_CHECKING:
@@ -106,7 +107,11 @@ def test_servers_share_the_store_and_agree_on_the_leader(
     assert get(second, "/api/v1/pods/shared").status_code == 200
     # Neither server has an etcd port. Both report the address of the shared etcd.
     assert info(second)["etcd_address"] == etcd.etcd_address
-    kv = Cli({"DECUBE_ADDRESS": second.rest_address})("kv", "get", "--prefix", "/decube/pods/")
+    cli = Cli(
+        {"DECUBE_ADDRESS": second.rest_address},
+        reason="it reads from the etcd that the server names",
+    )
+    kv = cli("kv", "get", "--prefix", "/decube/pods/")
     assert "shared" in kv.stdout
     warnings = [line for line in second.log.read_text().splitlines() if '"warning"' in line]
     assert sum("this server has no etcd API" in line for line in warnings) == 1
@@ -170,11 +175,17 @@ def test_status_is_unhealthy_while_etcd_is_down(tmp_path: Path, etcd: EtcdProces
     settings = {"DECUBE_STORE_BACKEND": "etcd", "DECUBE_STORE_ENDPOINTS": etcd.etcd_address}
     with NodeProcess(tmp_path, **settings) as server:
         server.ensure_started()
-        cli = Cli({"DECUBE_ADDRESS": server.rest_address})
+        token = {"Authorization": f"Bearer {turn_on_access_control(server)}"}
+        cli = logged_in(server, "view")
+
+        def problems(query: str = "") -> httpx2.Response:
+            url = f"http://{server.rest_address}/api/v1/problems{query}"
+            return httpx2.get(url, headers=token, timeout=WAIT_S_MAX)
+
         assert cli("status").returncode == 0
         etcd.kill()
-        wait_until(lambda: "StoreUnavailable" in get(server, "/api/v1/problems").text, "it is seen")
-        assert get(server, "/api/v1/problems?source=certificates").json()["problems"] == []
+        wait_until(lambda: "StoreUnavailable" in problems().text, "it is seen")
+        assert problems("?source=certificates").json()["problems"] == []
         done = cli("status", "-o", "json")
         health = json.loads(done.stdout)["health"]
         assert (done.returncode, health["status"]) == (7, "unhealthy")
@@ -190,7 +201,10 @@ def test_a_server_survives_an_outage_of_its_etcd(
     first, second = pair
     assert "StoreUnavailable" not in get(second, "/api/v1/problems").text
     etcd.kill()
-    cli = Cli({"DECUBE_STORE_BACKEND": "etcd", "DECUBE_STORE_ENDPOINTS": etcd.etcd_address})
+    cli = Cli(
+        {"DECUBE_STORE_BACKEND": "etcd", "DECUBE_STORE_ENDPOINTS": etcd.etcd_address},
+        reason="`doctor` probes the etcd with the settings of the server",
+    )
     found = cli("doctor", "cluster/store", "-o", "json", "--data-dir", f"{first.directory}/data")
     assert f"etcd at {etcd.etcd_address} is unreachable" in found.stdout
     wait_until(lambda: not leads(first) and not leads(second), "no server reports that it leads")

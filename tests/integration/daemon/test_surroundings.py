@@ -16,7 +16,10 @@ if TYPE_CHECKING:
 def test_a_snapshot_is_restored_onto_a_new_volume(node: NodeProcess, tmp_path: Path) -> None:
     """A new ext4 volume contains `lost+found`, and counted as not empty."""
     node.ensure_started()
-    cli = Cli({"DECUBE_ADDRESS": f"http://{node.rest_address}"})
+    cli = Cli(
+        {"DECUBE_ADDRESS": f"http://{node.rest_address}"},
+        reason="`restore --from` works on the server's files",
+    )
     assert cli("snapshots", "create").returncode == 0
     volume = tmp_path / "volume"
     (volume / "lost+found").mkdir(parents=True)
@@ -43,5 +46,5 @@ def test_a_server_with_an_ascii_locale_logs_all_names(node: NodeProcess) -> None
     node.ensure_started()
     node.wait_until_written(node.log, r"Knoten-\xe4")
     command = ("config", "show", "--changed", "--set", "node.id=Knoten-ä")
-    done = Cli({**os.environ, "PYTHONIOENCODING": "ascii"})(*command)
+    done = Cli({**os.environ, "PYTHONIOENCODING": "ascii"}, reason="it needs no server")(*command)
     assert (done.returncode, done.stderr) == (0, "")

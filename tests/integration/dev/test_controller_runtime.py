@@ -24,7 +24,8 @@ def test_a_suite_of_controller_runtime_passes(package: str, tmp_path: Path) -> N
         cwd=ROOT / "tools" / "peers" / "controller_runtime",
         text=True,
     )
-    assets = Cli()("dev", "envtest-assets", str(tmp_path / "assets")).stdout.strip()
+    cli = Cli(reason="it needs no server")
+    assets = cli("dev", "envtest-assets", str(tmp_path / "assets")).stdout.strip()
     done = subprocess.run(
         # The skipped specs start no control plane.
         [program, "-ginkgo.no-color", "-ginkgo.skip=download binaries"],

@@ -33,7 +33,8 @@ class Environment:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.assets = directory / "assets"
-        assert InnerCli()("dev", "envtest-assets", str(self.assets)).stdout == f"{self.assets}\n"
+        cli = InnerCli(reason="it needs no server")
+        assert cli("dev", "envtest-assets", str(self.assets)).stdout == f"{self.assets}\n"
         self.ca = TestCa(directory)
         self.serving = self.ca.issue("serving")
         self.etcd_url = f"http://127.0.0.1:{free_port()}"
@@ -154,13 +155,14 @@ def test_the_help_does_not_make_envtest_pass_other_flags(environment: Environmen
 
 def test_real_programs_are_not_overwritten(tmp_path: Path) -> None:
     (tmp_path / "etcd").write_text("real")
-    done = InnerCli()("dev", "envtest-assets", str(tmp_path))
+    done = InnerCli(reason="it needs no server")("dev", "envtest-assets", str(tmp_path))
     assert "another program" in done.stderr
     assert [file.name for file in tmp_path.iterdir()] == ["etcd"]
 
 
 def test_an_unknown_controller_is_rejected(tmp_path: Path) -> None:
-    done = InnerCli()("dev", "envtest-assets", str(tmp_path), "--controller", "gc")
+    cli = InnerCli(reason="it needs no server")
+    done = cli("dev", "envtest-assets", str(tmp_path), "--controller", "gc")
     assert "garbage-collector-controller" in done.stderr
     assert not any(tmp_path.iterdir())
 

@@ -30,6 +30,7 @@ ANY_PORTS = [
         "orchestrator.address",
     )
 ]
+LAUNCHER = Cli(reason="it starts a server")
 
 
 def read_description(dev: subprocess.Popen[str]) -> dict:
@@ -39,9 +40,9 @@ def read_description(dev: subprocess.Popen[str]) -> dict:
 
 
 def test_kill_leaves_nothing_running_and_the_next_start_cleans_up(tmp_path: Path) -> None:
-    with Cli().start("dev", "--temporary", "-o", "json", "--", "sleep", "600") as killed:
+    with LAUNCHER.start("dev", "--temporary", "-o", "json", "--", "sleep", "600") as killed:
         cluster = read_description(killed)
-        decube = InnerCli(cluster["environment"])
+        decube = InnerCli(cluster["environment"], reason="`decube dev` has no logins")
         job = tmp_path / "job.json"
         job.write_text('{"name": "stay", "command": ["sleep", "600"], "on_lost": "keep"}')
         assert decube("jobs", "create", "-f", str(job)).returncode == 0
@@ -58,7 +59,8 @@ def test_kill_leaves_nothing_running_and_the_next_start_cleans_up(tmp_path: Path
     script = (
         'trap "exit 42" TERM; echo "${DECUBE_TOKEN-none} $KUBECONFIG"; while sleep .1; do :; done'
     )
-    with Cli(other).start("dev", "--temporary", "--", "sh", "-c", script) as dev:
+    cli = Cli(other, reason="it starts a server")
+    with cli.start("dev", "--temporary", "--", "sh", "-c", script) as dev:
         token, kubeconfig = dev.stdout.readline().split()
         assert token == "none"  # noqa: S105 - its absence
         assert not Path(cluster["directory"]).exists()
@@ -73,7 +75,8 @@ def test_a_temporary_cluster_leaves_the_files_of_a_running_one() -> None:
 
 
 def test_busy_ports_are_replaced_and_a_failed_part_ends_the_cluster(tmp_path: Path) -> None:
-    network, decube = LoopbackOnly(), Cli({"XDG_STATE_HOME": str(tmp_path)})
+    network = LoopbackOnly()
+    decube = Cli({"XDG_STATE_HOME": str(tmp_path)}, reason="it starts a server")
     with (
         network.entered(),
         socket.create_server(("127.0.0.1", 8080)),
@@ -83,7 +86,8 @@ def test_busy_ports_are_replaced_and_a_failed_part_ends_the_cluster(tmp_path: Pa
         banner = "".join(iter(dev.stdout.readline, "Stop: Ctrl-C\n"))
         assert "free ones instead of 8080, which other programs use" in banner
         assert "export DECUBE_ADDRESS=http://127.0.0.1:" in banner
-        assert InnerCli()(*banner.partition("Try:")[2].split()[1:]).returncode == 0
+        cli = InnerCli(reason="`decube dev` has no logins")
+        assert cli(*banner.partition("Try:")[2].split()[1:]).returncode == 0
         server = json.loads((tmp_path / "decube-dev/server/node.json").read_text())
         os.kill(server["pid"], signal.SIGKILL)
         assert dev.wait(60) == 7
@@ -114,7 +118,7 @@ def test_invalid_options_change_nothing(
     (tmp_path / "mine").touch()
     with socket.create_server(("127.0.0.1", 0)) as busy:
         words = arguments.replace("BUSY", str(busy.getsockname()[1])).split()
-        done = Cli({"XDG_STATE_HOME": str(tmp_path)})("dev", *words)
+        done = Cli({"XDG_STATE_HOME": str(tmp_path)}, reason="it starts a server")("dev", *words)
     assert (done.returncode, message in done.stderr) == (code, True), done.stderr
     assert [entry.name for entry in tmp_path.iterdir()] == ["mine"]
 
@@ -123,9 +127,9 @@ def test_invalid_options_change_nothing(
 def test_kept_data_survives_and_unused_nodes_are_deleted(tmp_path: Path) -> None:
     start = ("dev", "--simulated", "--demo", "--data-dir", str(tmp_path / "kept"), *ANY_PORTS)
     scale = "decube scale deployment/hello --replicas 1"
-    first = Cli()(*start, "--nodes", "3", "--", *scale.split())
+    first = LAUNCHER(*start, "--nodes", "3", "--", *scale.split())
     assert first.returncode == 0, first.stderr
-    second = Cli()(*start, "--", "decube", "get", "nodes,deployments", "-o", "json")
+    second = LAUNCHER(*start, "--", "decube", "get", "nodes,deployments", "-o", "json")
     node, deployment = json.loads(second.stdout)["items"]
     assert (node["metadata"]["name"], deployment["spec"]["replicas"]) == ("simulated-0", 1)
 
@@ -134,11 +138,16 @@ def test_kept_data_survives_and_unused_nodes_are_deleted(tmp_path: Path) -> None
 def test_several_temporary_clusters_run_at_once() -> None:
     with ExitStack() as running:
         devs = [
-            running.enter_context(Cli().start("dev", "--temporary", "-o", "json", "--nodes", count))
+            running.enter_context(
+                LAUNCHER.start("dev", "--temporary", "-o", "json", "--nodes", count)
+            )
             for count in "1234"
         ]
         for count, dev in enumerate(devs, start=1):
-            nodes = InnerCli(read_description(dev)["environment"])("get", "nodes", "-o", "name")
+            cli = InnerCli(
+                read_description(dev)["environment"], reason="`decube dev` has no logins"
+            )
+            nodes = cli("get", "nodes", "-o", "name")
             assert len(nodes.stdout.split()) == count
         for dev in devs:
             dev.terminate()
@@ -154,5 +163,5 @@ def test_ctrl_c_reaches_the_command_once_while_the_cluster_runs() -> None:
         "raise SystemExit(10 + len(signal.sigpending()))"
     )
     arguments = ("dev", "--temporary", "--", "python3", "-c", program)
-    code, shown = Cli().on_a_terminal(*arguments, typed="\x03", after="waiting")
+    code, shown = LAUNCHER.on_a_terminal(*arguments, typed="\x03", after="waiting")
     assert (code, "simulated-0" in shown) == (10, True), shown

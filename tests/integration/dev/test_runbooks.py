@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 from contextlib import contextmanager
+from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
 import pytest
@@ -34,7 +35,8 @@ subjects: [{kind: ServiceAccount, name: reader}]
 @contextmanager
 def dev_cluster(*options: str, path: str = os.defpath) -> Iterator[dict[str, str]]:
     """Start it with a `PATH` that lacks `decube`, as `make dev` does, and yield its variables."""
-    with Cli({"PATH": path}).start("dev", "-o", "json", *options) as dev:
+    cli = Cli({"PATH": path}, reason="it starts a server")
+    with cli.start("dev", "-o", "json", *options) as dev:
         line = dev.stdout.readline()
         assert line, dev.stderr.read()
         yield json.loads(line)["environment"]
@@ -43,7 +45,9 @@ def dev_cluster(*options: str, path: str = os.defpath) -> Iterator[dict[str, str
 
 
 def turn_on_access_control(variables: dict[str, str]) -> Member:
-    done = InnerCli(variables)("access", "init", "--yes", "-o", "json")
+    cli = InnerCli(variables, reason="only the owner can turn access control on")
+    with TemporaryDirectory() as config:
+        done = cli.with_variables(XDG_CONFIG_HOME=config)("access", "init", "--yes", "-o", "json")
     assert "need a token" not in done.stderr, "the executor has one"
     return Member(variables["DECUBE_ADDRESS"], json.loads(done.stdout)["token"])
 

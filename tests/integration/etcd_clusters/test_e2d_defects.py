@@ -64,17 +64,27 @@ def test_an_empty_cluster_does_not_replace_the_last_backup(tmp_path: Path) -> No
     """e2d had one backup, and replaced it after a minute."""
     with cluster_with_backup(tmp_path, 1) as cluster:
         (machine,) = cluster.machines
-        before = machine.ask("snapshot", "list")[0]
+
+        def scheduled_ids() -> set[str]:
+            return {found["id"] for found in machine.ask("snapshot", "list") if not found["manual"]}
+
+        earlier = scheduled_ids()
+        machine.put("last", "write")
+        wait_until(lambda: scheduled_ids() - earlier, "a scheduled backup is taken")
+        before = scheduled_ids()
         lose_all_disks(cluster)
         cluster.common["restore"] = "never"
         cluster.start()
         cluster.wait_until_complete()
         assert machine.get("greeting") is None
-        for number in range(3):
-            machine.put("other", str(number))
-            machine.run("snapshot")
-        wait_until(lambda: machine.logged("an old backup was deleted"), "old backups are deleted")
-        assert before["id"] in {found["id"] for found in machine.ask("snapshot", "list")}
+        wait_until(lambda: scheduled_ids() - before, "the empty cluster has a backup")
+        verified = scheduled_ids()  # The last verified one stays.
+        machine.put("other", "value")
+        wait_until(lambda: scheduled_ids() - verified, "it has a second one")
+        second = scheduled_ids() - verified
+        machine.put("other", "changed")
+        wait_until(lambda: not second & scheduled_ids(), "that backup has expired")
+        assert before & scheduled_ids()
 
 
 def test_machines_need_no_initial_peers_to_find_each_other(tmp_path: Path) -> None:

@@ -52,6 +52,9 @@ def test_a_snapshot_is_created_and_listed(tmp_path: Path) -> None:
         assert created["id"] in machine.run("snapshot", "list")
         assert "no backups" not in machine.run("snapshot", "list")
         assert "created" in machine.run("snapshot")
+        assert created["manual"]
+        machine.run("snapshot", "remove", created["id"], "--yes")
+        assert created["id"] not in machine.run("snapshot", "list")
         machine.kill_manager()
         cluster.start(machine)
         machine.wait_until_healthy()
@@ -109,7 +112,13 @@ def test_a_running_cluster_goes_back_to_a_backup(tmp_path: Path) -> None:
         assert machine.get("late") == "lost"
         machine.run(*arguments, "--yes")
         # The status was healthy while a single disk had the data.
-        status = partial(InnerCli(), "cluster", "status", "--config", str(machine.config))
+        status = partial(
+            InnerCli(reason="it asks the machine's manager"),
+            "cluster",
+            "status",
+            "--config",
+            str(machine.config),
+        )
         wait_until(lambda: status().returncode == 0, "the restore has ended")
         assert len(machine.call("cluster/member/list")["members"]) == 3
         for member in cluster.machines:
@@ -339,7 +348,10 @@ def test_a_restore_survives_the_expiry_of_its_backup(tmp_path: Path) -> None:
         others = (second, cluster.leader)
         wait_until_all_are_known(first)
         first.put("kept", "yes")
-        backup = first.ask("snapshot")["id"]
+        manual = first.ask("snapshot")
+        second.put("other", "write")
+        wait_until(lambda: not first.ask("snapshot", "list")[0]["manual"], "a scheduled backup")
+        backup = first.ask("snapshot", "list")[0]["id"]
         arguments = ("restore", "--replace-data", "--yes")
         first.run(*arguments, "--snapshot", backup)
 
@@ -348,6 +360,7 @@ def test_a_restore_survives_the_expiry_of_its_backup(tmp_path: Path) -> None:
             return not (location / "etcd-backups" / backup).exists()
 
         wait_until(has_expired, "retention deletes the backup")
+        assert (location / "etcd-backups" / manual["id"]).exists()
         for machine in others:
             machine.wait_until_planned(*arguments, text="it joins the cluster")
             machine.run(*arguments)

@@ -13,7 +13,7 @@ from tests.support.etcd_clusters.managed_cluster import ManagedMachine, managed_
 from tests.support.waiting import wait_until
 from tools.ports import free_port
 
-MEMORY_KB_MAX = 45 << 10
+MEMORY_KB_MAX = 29 << 10
 
 
 def test_each_machine_shows_the_whole_cluster(tmp_path: Path) -> None:
@@ -115,20 +115,20 @@ def test_load_balancers_find_the_leader_and_the_replicas(tmp_path: Path) -> None
 
 @pytest.mark.cold_start
 def test_an_idle_manager_is_small(tmp_path: Path) -> None:
-    """The parser of the command line and rich stayed imported: 51 MB."""
+    """The parser of the command line and rich stayed imported, with at least 6 MB."""
     with managed_cluster(tmp_path, 1) as cluster:
         (machine,) = cluster.machines
         machine.settings["apiAddr"] = f"127.0.0.1:{free_port()}"
         cluster.start()
         machine.wait_until_healthy()
         wait_until(lambda: machine.ask("status")["last_backup"], "there is a backup")
-        assert resident_kb(machine) <= MEMORY_KB_MAX
+        assert anonymous_kb(machine) <= MEMORY_KB_MAX
 
 
-def resident_kb(machine: ManagedMachine) -> int:
-    """Return the resident memory of a manager."""
+def anonymous_kb(machine: ManagedMachine) -> int:
+    """Return a manager's own memory. How much of its files is mapped depends on the page cache."""
     lines = Path(f"/proc/{machine.manager_pid}/status").read_text().splitlines()
-    return next(int(line.split()[1]) for line in lines if line.startswith("VmRSS"))
+    return next(int(line.split()[1]) for line in lines if line.startswith("RssAnon"))
 
 
 def status_of(port: int, method: str, path: str) -> int:

@@ -9,6 +9,7 @@ from tests.support.cli import Cli
 from tests.support.etcd.users import DENIED, check_users, enable_users, etcdctl
 from tests.support.node import NodeProcess
 from tests.support.replication.replicas import Replicas, wait_until
+from tests.support.users import logged_in, turn_on_access_control
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -25,12 +26,16 @@ def test_users_survive_a_kill_and_are_in_snapshots(tmp_path: Path) -> None:
         node.kill()
         node.ensure_started()
         check_users(node.etcd_address)
-        cli = Cli({"DECUBE_ADDRESS": f"http://{node.rest_address}"})
+        cli = Cli(
+            {"DECUBE_ADDRESS": f"http://{node.rest_address}"},
+            reason="it only prepares the snapshot for `restore --from`",
+        )
         created = cli("snapshots", "create")
         assert created.returncode == 0, created.stderr
     with NodeProcess(second) as node:
         target = node.environment["DECUBE_NODE_DATA_DIR"]
-        restored = Cli()("snapshots", "restore", "--from", location, "--data-dir", target)
+        owner = Cli(reason="`restore --from` works on the server's files")
+        restored = owner("snapshots", "restore", "--from", location, "--data-dir", target)
         assert restored.returncode == 0, restored.stderr
         node.ensure_started()
         check_users(node.etcd_address)
@@ -46,7 +51,10 @@ async def test_a_standby_knows_the_users_and_keeps_them_when_it_is_promoted(
         # The primary has answered so far. These writes reach the standby after the users.
         await wait_until(lambda: b.state()["revision"] == a.state()["revision"], b.last_output)
         # The standby's own server needs no user, neither here nor at the primary.
-        created = Cli({"DECUBE_ADDRESS": f"http://{b.rest_address}"})
+        created = Cli(
+            {"DECUBE_ADDRESS": f"http://{b.rest_address}"},
+            reason="it is about the standby's own calls",
+        )
         done = await asyncio.to_thread(created, "leases", "list")
         assert done.returncode == 0, done.stderr
         a.kill()
@@ -60,7 +68,8 @@ def test_a_restore_in_place_keeps_users_and_passwords(tmp_path: Path) -> None:
     """The snapshot's users replaced the current ones, so a changed password was valid again."""
     with NodeProcess(tmp_path) as node:
         node.ensure_started()
-        address, cli = node.etcd_address, Cli({"DECUBE_ADDRESS": node.rest_address})
+        turn_on_access_control(node)
+        address, cli = node.etcd_address, logged_in(node, "admin")
         enable_users(address)
         etcdctl(address, "user", "add", "bob:old", user="root:root")
         lease = etcdctl(address, "lease", "grant", "600", user="root:root").split()[1]
@@ -105,11 +114,16 @@ def test_a_restore_on_a_new_machine_applies_the_removals_of_the_newest_snapshot(
         for name, commands in (("before", before), ("after", after)):
             for command in commands:
                 assert "Error" not in etcdctl(node.etcd_address, *command.split(), user="root:root")
-            created = Cli({"DECUBE_ADDRESS": node.rest_address})("snapshots", "create", name)
+            cli = Cli(
+                {"DECUBE_ADDRESS": node.rest_address},
+                reason="it only prepares the snapshot for `restore --from`",
+            )
+            created = cli("snapshots", "create", name)
             assert created.returncode == 0, created.stderr
     with NodeProcess(second) as node:
         target, address = node.environment["DECUBE_NODE_DATA_DIR"], node.etcd_address
-        done = Cli()("snapshots", "restore", "--from", f"{location}/before", "--data-dir", target)
+        owner = Cli(reason="`restore --from` works on the server's files")
+        done = owner("snapshots", "restore", "--from", f"{location}/before", "--data-dir", target)
         assert "etcd-user/bob: was deleted since" in done.stderr + done.stdout
         node.ensure_started()
         check_users(address)

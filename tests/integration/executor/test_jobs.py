@@ -68,7 +68,6 @@ def test_a_command_that_cannot_run_is_named(server: JobServer) -> None:
     assert (run.state, run.exit_code) == ("FAILED", 127)
     assert run.reason == "cannot run no-such-command: no such file or directory"
     assert server.wait(server.submit("/etc/passwd")).exit_code == 126
-    assert server.wait(server.submit()).reason.startswith("the job has no command")
 
 
 def test_the_environment_has_nothing_of_the_executor(server: JobServer) -> None:

@@ -87,7 +87,8 @@ def test_power_cuts_after_the_conversion_leave_the_first_server_serving(tmp_path
 
 def test_a_failed_conversion_and_a_missing_server_are_reported(tmp_path: Path) -> None:
     with growing_cluster(tmp_path) as cluster, cluster.load():
-        first, second, absent = cluster.first, cluster.add_server(), cluster.add_machine()
+        first, second = cluster.first, cluster.add_server()
+        absent = cluster.add_machine(reason="it joins")
         cluster.join(absent)
         first.wait_for_health("m3 does not respond")
         assert first.run("cluster", "remove", "m3", "--yes")[0] == 0

@@ -36,7 +36,7 @@ def test_the_third_server_moves_the_store_to_etcd(tmp_path: Path) -> None:
         growing_cluster(tmp_path) as cluster,
         socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd,
     ):
-        first, second = cluster.first, cluster.add_machine()
+        first, second = cluster.first, cluster.add_machine(reason="it joins")
         pid = first.pid
         cluster.write(first)
         assert "a third server is needed" in cluster.join(second).waits_for
@@ -68,7 +68,7 @@ def test_the_third_server_moves_the_store_to_etcd(tmp_path: Path) -> None:
 @pytest.mark.timeout(900)
 def test_runs_leases_and_history_continue_in_etcd(tmp_path: Path) -> None:
     with growing_cluster(tmp_path) as cluster:
-        first, worker = cluster.first, cluster.add_machine()
+        first, worker = cluster.first, cluster.add_machine(reason="it joins")
         token = first.call("POST", "/decube/v1/node-tokens", {"role": "executor"})["token"]
         request = JoinRequest(role="executor", name="worker", host=worker.host)
         joined = asyncio.run(request_join(first.host, token, request))
@@ -125,6 +125,33 @@ def test_a_grown_cluster_restores_its_backup(tmp_path: Path) -> None:
         code, output = servers[1].run("cluster", "restore", "--yes")
         assert code == 0, output
         cluster.wait_for_members(*servers)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_the_backups_of_etcd_follow_the_location(tmp_path: Path) -> None:
+    """The restore of a backup from before the change keeps the location."""
+    (location := tmp_path / "location").mkdir()
+    with growing_cluster(tmp_path) as cluster:
+        servers = (cluster.first, cluster.add_server(), cluster.add_server())
+        cluster.wait_for_members(*servers)
+        before = json.loads(servers[1].run("cluster", "snapshot", "-o", "json")[1])["id"]
+        saved = ("--save-secret", str(tmp_path / "secret"))
+        code, output = servers[2].run("backups", "location", "set", str(location), *saved)
+        assert code == 0, output
+        wait_until(lambda: any(location.glob("etcd/etcd-backups/*/manifest.json")), "a backup")
+        for server in servers:
+            server.cut_power()
+            shutil.rmtree(server.data / "cluster" / "member")
+        for server in servers:
+            server.start()
+        for server in servers:
+            server.wait_for_health("no server with data responds")
+        assert str(location) in servers[0].run("cluster", "snapshot", "list")[1]
+        code, output = servers[1].run("cluster", "restore", "--snapshot", before, "--yes")
+        assert code == 0, output
+        cluster.wait_for_members(*servers)
+        assert f"Location:    {location}" in servers[0].run("backups", "location", "show")[1]
 
 
 @pytest.mark.slow

@@ -10,6 +10,7 @@ import pytest
 from tests.support.access.principals import owner_of
 from tests.support.cli import InnerCli
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 
 from decube.agent.bootstrap import join_cluster
@@ -51,7 +52,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
 
 
 def create_token(server: Orchestrator, *options: str) -> tuple[str, str]:
-    done = InnerCli()("nodes", "token", "create", "--kubeconfig", str(server.kubeconfig), *options)
+    done = logged_in(server, "cluster-admin")("nodes", "token", "create", *options)
     assert done.returncode == 0, done.stderr
     return done.stdout.strip(), done.stderr
 
@@ -209,7 +210,8 @@ def test_the_first_server_joins_itself_and_stays_embedded(
     )
     prepare_joining_server(data, request, response)
     assert read_server_state(data) == before
-    status = InnerCli()("cluster", "status", "--data-dir", str(data), "-o", "json")
+    cli = InnerCli(reason="it reads the server's data directory")
+    status = cli("cluster", "status", "--data-dir", str(data), "-o", "json")
     assert json.loads(status.stdout)["size"] == 1
 
     with pytest.raises(Invalid, match="other servers cannot reach first"):

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.access.principals import owner_of
-from tests.support.cli import InnerCli
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.users import as_owner, logged_in, turn_on_access_control
 from tests.support.waiting import wait_until
 
 from decube.agent.bootstrap import join_cluster, renew_node_client_certificate
@@ -28,7 +28,7 @@ from decube.kit.crypto.signing_request import create_signing_request
 from decube.kit.errors import AlreadyExists, Conflict, Denied, Invalid, NotFound, Unauthenticated
 from decube.kube.kinds import SERVICES
 from decube.kube.local_volumes import OnDiskVolumeRecord
-from decube.machine_plans import PLAN_PATH
+from decube.machine_updates import PLAN_PATH
 from decube.model.joining import JoinRequest, Role
 
 if TYPE_CHECKING:
@@ -48,6 +48,7 @@ def new_server(directory: Path) -> Orchestrator:
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
     with new_server(tmp_path_factory.mktemp("retire")) as started:
         started.ensure_started()
+        turn_on_access_control(started)
         yield started
 
 
@@ -89,7 +90,7 @@ def join_node(server: Orchestrator, name: str, file: Path, token: str = "") -> P
 
 
 def retire(server: Orchestrator, *arguments: str) -> CompletedProcess[str]:
-    return InnerCli()("nodes", "retire", "--kubeconfig", str(server.kubeconfig), *arguments)
+    return logged_in(server, "cluster-admin")("nodes", "retire", *arguments)
 
 
 def create_pod_token(server: Orchestrator, node: str) -> str:
@@ -138,6 +139,8 @@ def test_every_credential_of_the_machine_ends(server: Orchestrator, tmp_path: Pa
     with pytest.raises(NotFound):
         call(server.kubeconfig, "GET", "/api/v1/nodes/a")
     assert not owner_of(server).call("GET", "/api/v1/executors")["executors"]
+    absent = "/api/v1/executors?absent=true"
+    wait_until(lambda: not owner_of(server).call("GET", absent)["count"], "no fan-out awaits it")
     assert is_accepted(bystander)
     join_node(server, "other", tmp_path / "other", for_other)
     assert retire(server, "a", "--yes").returncode == 0
@@ -239,7 +242,7 @@ def test_it_waits_for_runs_and_warns_about_volumes(server: Orchestrator, tmp_pat
     volume = LocalVolume("pvc-1", "e", OnDiskVolumeRecord(), None).to_persistent_volume("Delete")
     call(server.kubeconfig, "POST", "/api/v1/persistentvolumes", volume)
     session = owner.call("POST", "/api/v1/executors/e/sessions", body={"instance": "1"})
-    cli = InnerCli({"DECUBE_ADDRESS": server.rest_address})
+    cli = logged_in(server, "admin")
     (tmp_path / "job.yaml").write_text("name: slow\ncommand: [sleep, '600']\n")
     for command in (("jobs", "create", "-f", str(tmp_path / "job.yaml")), ("jobs", "run", "slow")):
         assert (done := cli(*command)).returncode == 0, done.stderr
@@ -253,7 +256,7 @@ def test_it_waits_for_runs_and_warns_about_volumes(server: Orchestrator, tmp_pat
     assert "deletionTimestamp" not in kept["metadata"]
 
     # It said that the files were being deleted.
-    done = InnerCli()("volumes", "remove", "pvc-1", "--yes", "--kubeconfig", str(server.kubeconfig))
+    done = logged_in(server, "cluster-admin")("volumes", "remove", "pvc-1", "--yes")
     assert "its files stay on e, which is no longer a node" in done.stdout, done.stderr
 
 
@@ -261,9 +264,13 @@ def test_it_holds_after_restarts_and_restores(tmp_path: Path) -> None:
     with new_server(tmp_path) as server:
         server.ensure_started()
         node = join_node(server, "f", tmp_path / "f")
-        cli = InnerCli({"DECUBE_ADDRESS": server.rest_address})
+        cli = logged_in(server, "admin")
         assert cli("snapshots", "create", "before").returncode == 0
-        assert retire(server, "f", "--yes").returncode == 0
+        # Without access control, the role does not let it see the runs that it must wait for.
+        owner_of(server).call("POST", "/api/v1/executors/f/sessions", body={"instance": "1"})
+        denied = retire(server, "f", "--yes")
+        assert (denied.returncode, "with --now" in denied.stderr) == (11, True), denied.stderr
+        assert retire(server, "f", "--yes", "--now").returncode == 0
         assert cli("snapshots", "restore", "before", "--yes").returncode == 0
         assert not is_accepted(node)
         assert cli("snapshots", "create", "after").returncode == 0
@@ -273,7 +280,7 @@ def test_it_holds_after_restarts_and_restores(tmp_path: Path) -> None:
         server.stop()
         data = tmp_path / "data"
         lost = data.rename(tmp_path / "lost")
-        done = InnerCli()(
+        done = as_owner(server, reason="`restore --from` works on the server's files")(
             *("snapshots", "restore", "before", "--data-dir", str(data)),
             *("--from", str(lost / "snapshots"), "--secret-file", str(lost / SECRET_FILE)),
         )

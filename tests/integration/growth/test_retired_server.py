@@ -22,7 +22,7 @@ SLICE = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes"
 def test_agents_can_tell_a_server_that_is_down_from_a_retired_one(tmp_path: Path) -> None:
     with growing_cluster(tmp_path) as cluster:
         first, servers = cluster.first, cluster.servers
-        for server in (cluster.add_machine(), cluster.add_machine()):
+        for server in [cluster.add_machine(reason="it joins") for _ in range(2)]:
             server.command.insert(0, sys.executable)  # It executes its command line again.
             cluster.join(server)
             server.start()

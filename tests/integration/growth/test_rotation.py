@@ -35,7 +35,7 @@ def peer_secrets(server: GrowingServer) -> tuple[str, str]:
 def test_all_keys_are_replaced_although_a_server_fails(tmp_path: Path) -> None:
     with growing_cluster(tmp_path) as cluster:
         first, servers = cluster.first, cluster.servers
-        for server in (cluster.add_machine(), cluster.add_machine()):
+        for server in [cluster.add_machine(reason="it joins") for _ in range(2)]:
             server.command.insert(0, sys.executable)  # It executes its command line again.
             cluster.join(server)
             server.start()

@@ -25,7 +25,7 @@ WAIT = "print(flush=True); input()"
 def test_python_is_named_after_its_script(
     tmp_path: Path, arguments: tuple[str, ...], program: str
 ) -> None:
-    """A release starts `python3.13 -I .../decube`, whose ports were therefore not reserved."""
+    """A release starts `python3.15 -I .../decube`, whose ports were therefore not reserved."""
     for name in ("decube", "decube.py"):
         (tmp_path / name).write_text(WAIT)
     with socket.create_server(("127.0.0.1", 0)) as listener:

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import resource
+import subprocess
+import sys
 from contextlib import closing
 
 from tests.support.network.loopback_only import LoopbackOnly
+from tests.support.tools import ROOT
 
 from decube.agent.network.firewall.controller import FirewallController
 from decube.agent.network.firewall.traffic import AllowedPodTraffic
@@ -15,6 +18,15 @@ from decube.kit.clock import SystemClock
 
 
 def test_only_a_lasting_failure_to_read_the_firewall_is_reported() -> None:
+    """In a process of its own: without descriptors, the threads of shared fixtures would fail."""
+    with closing(LoopbackOnly()) as network, network.entered():
+        done = subprocess.run(
+            [sys.executable, "-m", __name__], cwd=ROOT, capture_output=True, text=True, check=False
+        )
+    assert (done.returncode, done.stdout.splitlines()[-1:]) == (0, ["recovered"]), done.stderr
+
+
+def fail_to_read_the_firewall() -> None:
     problems = NodeProblemTracker()
     firewall = FirewallController(AllowedPodTraffic(("10.240.0.0/12",)), problems, SystemClock())
 
@@ -34,5 +46,9 @@ def test_only_a_lasting_failure_to_read_the_firewall_is_reported() -> None:
         assert await firewall.read_firewall_state() is not None
         assert await read_without_descriptors(2) == []
 
-    with closing(LoopbackOnly()) as network, network.entered():
-        asyncio.run(fail_and_recover())
+    asyncio.run(fail_and_recover())
+    sys.stdout.write("recovered\n")
+
+
+if __name__ == "__main__":
+    fail_to_read_the_firewall()

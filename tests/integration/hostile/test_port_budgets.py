@@ -12,10 +12,11 @@ import grpc
 import httpx2
 import pytest
 from tests.support.access.flooded import FLOODS, SignedInUser
-from tests.support.access.secured import owner_of, secure, succeed
+from tests.support.access.secured import secure, succeed
 from tests.support.network import floods, http2
 from tests.support.network.floods import Flooder, tls_context
 from tests.support.pb.etcd import rpc_pb2_grpc
+from tests.support.users import as_owner, turn_on_access_control
 from tests.support.waiting import WAIT_S_MAX, wait_until
 from tools.servers import NodeProcess
 
@@ -136,8 +137,8 @@ def test_with_access_control_anonymous_etcd_clients_keep_to_their_share(tmp_path
     settings = {"DECUBE_API_PORT_MEMORY_BYTES": str(16 * MIB), "DECUBE_ETCD_MAX_CONNECTIONS": "40"}
     with NodeProcess(tmp_path, **settings) as node, closing(Flooder(has_tls=False)) as flooder:
         node.ensure_started()
-        owner, rest = owner_of(node), f"--address={node.rest_address}"
-        succeed(owner, "access", "init", "--user=ada", "--yes", rest)
+        turn_on_access_control(node)
+        owner = as_owner(node, reason="it is about the owner's share of the etcd port")
 
         def evictions() -> int:
             page = httpx2.get(f"http://{node.etcd_address}/metrics").text

@@ -11,13 +11,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.access.flooded import FLOODS, SignedInUser
-from tests.support.access.secured import owner_of, secure, succeed
+from tests.support.access.secured import secure, succeed
 from tests.support.network.floods import Flooder
 from tests.support.processes.usage import ProcessUse
+from tests.support.users import as_owner
 from tests.support.waiting import wait_until
 from tools.servers import DECUBE, NodeProcess
 
-from decube.containers.cgroups import is_cgroup_v2
+from decube.cri.cgroups import is_cgroup_v2
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -92,13 +93,14 @@ def test_users_and_nodes_are_served_during_floods_of_all_ports(tmp_path: Path) -
         assert ada.port_metric("memory_limit_bytes")["rest", "unknown"] == 32 << 20
         with simulated_nodes(server), ThreadPoolExecutor(len(FLOODS)) as threads:
             ada.check_is_served()
+            owner = as_owner(server, reason="a login does not apply to the etcd port")
             before_mib, rounds = use.memory_mib(), 0
             with use.peak_within(GROWTH_MIB_MAX):
                 floods = [threads.submit(flood, server.ports[name], name) for name in FLOODS]
                 while not all(running.done() for running in floods):
                     rounds += 1
                     ada.check_is_served()
-                    succeed(owner_of(server), "kv", "put", "round", str(rounds))
+                    succeed(owner, "kv", "put", "round", str(rounds))
                     check_a_pod_runs(ada, f"round-{rounds}")
             for ended in floods:
                 ended.result()

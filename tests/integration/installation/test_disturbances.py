@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 ROUNDS = tries(quick=27, slow=200)
 SEED = int(os.environ.get("TEST_SEED", "37"))
 REPAIR_S_MAX = 5.0
-"""What docs/operate/networking.md promises."""
+"""What docs/reference/network-reference.md promises."""
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("root"), pytest.mark.timeout(120 * ROUNDS)]
 

@@ -64,7 +64,9 @@ def test_a_worker_outlives_each_failure_of_its_first_server(
         for role in ("node", "executor"):
             join(worker, source, first, role, create_token(first, f"--as {role}"))
         import_image(lab, worker)
-        invitation = first.attempt("decube access tokens create ada --group system:masters").stderr
+        invitation = first.attempt(
+            "decube access tokens create ada --group system:masters -y"
+        ).stderr
         worker.run(next(line for line in invitation.splitlines() if "login --address" in line))
 
         for server in (second, third):

@@ -128,8 +128,6 @@ def test_the_guides_on_operating_three_machines(
     assert selected_release(first.machine) == newer.id
     upgrade.run("sudo decube upgrade --rollback", first)
     assert selected_release(first.machine) == download.id
-    review = Guide("upgrade-from-a9347073.md", tmp_path)
-    assert "bob" in review.run("decube access tokens list", first)
 
 
 def test_the_guides_on_releases_and_the_doctor(lab: Lab, download: Release, tmp_path: Path) -> None:

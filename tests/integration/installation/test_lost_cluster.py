@@ -44,6 +44,7 @@ def manifests(programs: Path) -> str:
     """Return two databases that write all the time, with the hooks of the manual."""
     guide = (ROOT / "docs/operate/application-backups.md").read_text()
     (recipe,) = re.findall(r"(?s)### PostgreSQL.*?```yaml\n(.*?)```", guide)
+    hooks = yaml.safe_load(recipe.replace("/var/lib/postgresql/data", "/data"))
     variables = {"PATH": f"/bin:{programs}", "PGDATA": "/data/pgdata", "PGHOST": "/run"}
     container = {
         "name": "postgres",
@@ -63,7 +64,7 @@ def manifests(programs: Path) -> str:
     spec = {
         "replicas": len(DATABASES),
         "selector": {"matchLabels": {"app": "db"}},
-        "template": {"metadata": {"labels": {"app": "db"}, **yaml.safe_load(recipe)}, "spec": pod},
+        "template": {"metadata": {"labels": {"app": "db"}, **hooks}, "spec": pod},
         "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim}],
     }
     items = [

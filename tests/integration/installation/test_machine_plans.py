@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.cli import Cli, InnerCli
+from tests.support.cli import InnerCli
 from tests.support.installation.signing import Signer, write_checksums
 from tests.support.installation.small_releases import write_small_release
 from tests.support.orchestrator.server import Orchestrator
@@ -27,8 +27,8 @@ from decube.installation.server_list import read_server_state
 from decube.installation.updater.connection import ClusterConnection
 from decube.installation.updater.offer import describe_files
 from decube.installation.updater.upgrading import check_trust
-from decube.machine_plans import PLAN_PATH
-from decube.machine_plans.types import Order, Report, Result
+from decube.machine_updates import PLAN_PATH
+from decube.machine_updates.types import Order, Report, Result
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -53,15 +53,8 @@ def machine(teams: Teams, tmp_path: Path) -> ClusterConnection:
     return ClusterConnection(layout, Installation(name=NAME, host="", roles=("server",)))
 
 
-def environment(teams: Teams) -> dict[str, str]:
-    server = teams.server
-    return {"DECUBE_ADDRESS": server.rest_address, "XDG_CONFIG_HOME": str(server.directory)}
-
-
 def run(teams: Teams, *arguments: str) -> Any:  # noqa: ANN401 - decoded JSON
-    done = InnerCli(environment(teams))(*arguments, "-o", "json")
-    assert done.returncode == 0, done.stderr
-    return json.loads(done.stdout)
+    return json.loads(teams.run(*arguments, "-o", "json"))
 
 
 def serve(machine: ClusterConnection, *results: Result) -> tuple[list[str], list[bytes]]:
@@ -94,7 +87,7 @@ def test_releases_reach_the_machine_and_a_failure_stops_the_plan(
 ) -> None:
     key = run(teams, "upgrade", "--create-key", str(tmp_path / "key"))["secret_file"]
     files = [write_small_release(tmp_path, name, padding=os.urandom(1 << 21)) for name in "ab"]
-    cli = Cli(environment(teams))
+    cli = teams.cli
     with cli.start("upgrade", *map(str, files), "--all", "--sign-key", key) as command:
         steps, contents = serve(machine, "succeeded", "failed")
         output, _ = command.communicate(timeout=60)
@@ -112,7 +105,7 @@ def test_releases_reach_the_machine_and_a_failure_stops_the_plan(
 
 
 def test_a_restore_does_not_restart_a_plan(teams: Teams, machine: ClusterConnection) -> None:
-    with Cli(environment(teams)).start("nodes", "reboot", "--all", "--yes") as command:
+    with teams.cli.start("nodes", "reboot", "--all", "--yes") as command:
         serve(machine, "succeeded")
         snapshot = run(teams, "snapshots", "create", "during")
         serve(machine, "succeeded", "succeeded")
@@ -134,8 +127,8 @@ def test_the_rotation_of_etcds_ca_waits_for_a_plan(tmp_path: Path) -> None:
             keys = run(own, "keyring", "status")["keys"]
             return str(next(key for key in keys if key["name"] == "etcd-ca"))
 
-        with Cli(environment(own)).start("nodes", "reboot", "--all", "--yes") as command:
-            status = partial(InnerCli(environment(own)), "nodes", "reboot", "--status")
+        with own.cli.start("nodes", "reboot", "--all", "--yes") as command:
+            status = partial(own.cli, "nodes", "reboot", "--status")
             wait_until(lambda: "preparing" in status().stdout, "the plan runs", 60)
             run(own, "keyring", "rotate", "etcd-ca", "--no-wait")
             wait_until(lambda: "waits for the reboot" in rotation(), "the rotation waits")
@@ -175,7 +168,7 @@ def test_machines_report_only_for_themselves_and_users_have_no_access(teams: Tea
     ],
 )
 def test_wrong_commands_start_nothing(teams: Teams, arguments: str, error: str) -> None:
-    done = InnerCli(environment(teams))(*arguments.split())
+    done = teams.cli(*arguments.split())
     assert done.returncode == 2
     assert error in done.stderr
 
@@ -188,7 +181,7 @@ def test_keys_and_signatures_are_those_of_minisign(tmp_path: Path) -> None:
         check_trust(*describe_files([archive], sign_key), read_key_options([publisher.key]))
 
     key = tmp_path / "own"
-    assert InnerCli()("upgrade", "--create-key", str(key)).returncode == 0
+    InnerCli(reason="it needs no server").succeed("upgrade", "--create-key", str(key))
     (file,) = describe_files([archive], key)
     (tmp_path / "list").write_bytes(file.checksums)
     (tmp_path / "list.minisig").write_bytes(file.signature)

@@ -20,7 +20,7 @@ from tests.support.installation.machines import Lab
 from tests.support.installation.upgrades import derive_release, upgrade
 from tests.support.nodes.podman import PODMAN_FILE, podman_network
 
-from decube.containers.containerd_config import ContainerdVersion, render_config
+from decube.cri.containerd_config import ContainerdVersion, render_config
 from decube.installation.layout import Layout
 
 if TYPE_CHECKING:
@@ -61,9 +61,9 @@ SYSTEMD_DRIVER = """
 """
 CGROUPS_OF_A_JOB = """
 import asyncio, pathlib
-from decube.containers.client import ContainerRuntime
-from decube.containers.containerd_paths import OWN_PATHS
-from decube.containers.types import SandboxConfig
+from decube.cri.client import ContainerRuntime
+from decube.cri.containerd_paths import OWN_PATHS
+from decube.cri.types import SandboxConfig
 
 async def main():
     runtime, logs = ContainerRuntime(OWN_PATHS.socket), pathlib.Path("/tmp")
@@ -228,6 +228,6 @@ def test_greedy_pods_leave_the_server_its_reservation(
     wait_for(machine, "decube get pod fill -o json", "low on resource: memory")
     fetch(machine, json.loads(machine.run("decube get pod web -o json"))["status"]["podIP"])
     assert machine.run("systemctl show -p MainPID decube") == server_pid
-    of_job = machine.run(f"{source}/python/bin/python3.13 -I -", CGROUPS_OF_A_JOB)
+    of_job = machine.run(f"{source}/python/bin/python3.15 -I -", CGROUPS_OF_A_JOB)
     assert "/sys/fs/cgroup" in of_job
     assert "/decube" not in of_job, "a job would take the memory of the pods"

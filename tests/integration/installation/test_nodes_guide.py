@@ -44,7 +44,7 @@ spec:
 """
 
 
-def add_machine(lab: Lab, source: str) -> RootShell:
+def add_machine(lab: Lab, source: str, *, reason: str) -> RootShell:  # noqa: ARG001 - for readers
     shell = RootShell(lab.add())
     shell.run(f"ln -s {source}/bin/decube /media/kubectl /usr/bin; cp /media/busybox /usr/bin")
     shell.run("rm -r /run/systemd/system")  # Without systemd, the agent starts containerd.
@@ -161,7 +161,8 @@ def test_the_guide_on_nodes(release: Release, tmp_path: Path) -> None:
             shutil.copy(require(tool), lab.media / tool)
         archive = Image(settings={"Cmd": WEB}).archive("docker.io/library/web:1")
         (lab.media / "web.tar").write_bytes(archive)
-        server, worker = add_machine(lab, source), add_machine(lab, source)
+        server = add_machine(lab, source, reason="root starts the server")
+        worker = add_machine(lab, source, reason="root starts the agent")
         guide.placeholders = {
             "nginx": "web:1",
             "10.0.0.1": server.machine.address,

@@ -8,12 +8,14 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.installation import workloads
 from tests.support.installation.cluster import (
+    IMAGE,
     import_image,
     install,
     wait_for,
     wait_until_healthy,
 )
 from tests.support.installation.machines import Lab
+from tests.support.nodes.images import Image
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -178,10 +180,11 @@ def test_a_lost_machine_is_restored_from_a_snapshot(lab: Lab, release: Release) 
     machine.run("test ! -e /var/lib/decube -a ! -e /opt/decube")
     machine.run("mkdir -p /var/lib/decube/restored.partial")
     assert "was interrupted" in machine.attempt(f"{source}/bin/decube install").stderr
+    (lab.media / "shell.tar").write_bytes(Image().archive(IMAGE))  # instead of a registry
+    machine.run("mkdir -p /etc/decube/images; cp /media/shell.tar /etc/decube/images")
     options = "--restore /srv/snapshots --secret-file /media/secret.key"
     install(machine, source, options)
     assert install(machine, source, options)["changed"] is False
-    import_image(lab, machine)
     assert "web-" in workloads.fetch_service(machine, "web")
     assert workloads.JOB_OUTPUT in machine.run("decube jobs run report --wait")
 

@@ -44,7 +44,7 @@ def lab(tmp_path: Path) -> Iterator[Lab]:
         postgres = quick_postgres()
         postgres.host = lab.switch.address
         with postgres:
-            settings = {"store": {"backend": "postgres", "url": postgres.url}}
+            settings = {"store": {"backend": "postgres", "url": f"{postgres.url}?sslmode=disable"}}
             (lab.media / "postgres.yaml").write_text(json.dumps(settings))
             yield lab
 

@@ -60,3 +60,24 @@ def test_all_keys_are_replaced_under_load(tmp_path: Path, release: Release) -> N
         wait_until_healthy(servers)
         assert ready_nodes(first) == executors(first) == names
         wait_for(first, "decube jobs run report --wait", workloads.JOB_OUTPUT)
+
+
+def test_only_a_dead_machine_is_left_behind_and_joins_again(
+    tmp_path: Path, release: Release
+) -> None:
+    """`--ignore nodes` locked out the running nodes too, and `decube join` then waited for ever."""
+    with Lab(tmp_path) as lab:
+        first, second, dead = servers = install_cluster(lab, release.share(lab))
+        dead.cut_power()
+        ignoring = "--ignore nodes --ignore executors --ignore users"
+        output = first.run(f"decube keyring rotate ca {ignoring}", timeout_s=600)
+        assert f"nodes/{dead.name}: was down" in output
+        assert f"/{second.name}" not in output
+
+        dead.boot()
+        token = first.run("decube nodes token create -o name --as server").strip()
+        dead.run(f"decube join {first.address} --as server --token {token}", timeout_s=600)
+        wait_until_healthy(servers)
+        for server in servers:
+            server.run("systemctl restart decube-agent")
+        assert ready_nodes(first) == executors(first) == {server.name for server in servers}

@@ -42,7 +42,7 @@ def serving(lab: Lab, directory: Path) -> Iterator[str]:
         server.server_close()
 
 
-def add_machine(lab: Lab, *downloads: Path) -> RootShell:
+def add_machine(lab: Lab, *downloads: Path, reason: str) -> RootShell:  # noqa: ARG001 - for readers
     """Boot a blank machine, with the two programs that even small distributions have."""
     shell = RootShell(lab.add(), *downloads)
     shutil.copy(require("busybox"), shell.machine.path("/usr/bin/wget"))
@@ -59,7 +59,8 @@ def test_the_script_installs_machines_that_accept_only_signed_upgrades(tmp_path:
         signer.sign(release.archive.parent)
         script = lab.media / "install.sh"
         shutil.copy(ROOT / "deploy/install.sh", script)
-        first, second = add_machine(lab, script, signer.file), add_machine(lab, script)
+        first = add_machine(lab, script, signer.file, reason="root installs DeCube")
+        second = add_machine(lab, script, reason="root installs DeCube")
         server, node = first.machine, second.machine
 
         guide = Guide("install.md", tmp_path)

@@ -254,3 +254,18 @@ def test_choices_come_from_the_latest_successful_run_of_another_job(shop: Shop) 
 
     publish(shop.sam, "fresh", **taking(job="tags", output="TAGS", max_age_seconds=1))
     wait_until(lambda: "is older than 1 s" in choices_of(shop.rita, "fresh"), "they have expired")
+
+
+def test_an_executor_that_is_gone_is_known_until_it_is_removed(shop: Shop) -> None:
+    sessions = "/api/v1/executors/gone/sessions"
+    session = shop.ada.call("POST", sessions, body={"instance": "gone"})["session"]
+    assert "is connected: stop it first" in shop.ada.cli("executor", "remove", "gone").stderr
+    shop.ada.call("DELETE", f"{sessions}/{session}")
+
+    def absent() -> str:
+        return shop.ada.cli("executor", "list", "--absent", "-o", "name").stdout
+
+    wait_until(lambda: "executor/gone" in absent(), "it is absent")
+    assert shop.ada.cli("executor", "remove", "gone").stdout == "executor/gone deleted\n"
+    wait_until(lambda: "executor/gone" not in absent(), "it is forgotten")
+    assert shop.ada.cli("executor", "remove", "gone").returncode == 3

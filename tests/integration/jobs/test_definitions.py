@@ -49,7 +49,7 @@ def test_a_job_is_published_changed_and_deleted(client: RestClient) -> None:
     assert {name: created[name] for name in OCTAVIUS} == OCTAVIUS
     assert (created["timeout_seconds"], created["on_lost"], created["command"]) == (
         3600,
-        "retry",
+        "fail",
         [],
     )
     with pytest.raises(AlreadyExists):

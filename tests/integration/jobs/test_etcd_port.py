@@ -16,7 +16,8 @@ def test_a_snapshot_with_jobs_fills_another_server_without_them(
 ) -> None:
     """Every user of the machine could publish a job on the etcd port, for an executor to run."""
     node.ensure_started()
-    decube = Cli({"DECUBE_ADDRESS": node.rest_address, "HOME": str(tmp_path)})
+    environment = {"DECUBE_ADDRESS": node.rest_address, "HOME": str(tmp_path)}
+    decube = Cli(environment, reason="the subject is a server without access control")
     (tmp_path / "job.json").write_text('{"name": "a", "command": ["true"]}')
     assert decube("jobs", "create", "-f", str(tmp_path / "job.json")).returncode == 0
     put = decube("kv", "put", "/decube/jobs/b", "{}", "--endpoints", node.etcd_address)
@@ -31,6 +32,6 @@ def test_a_snapshot_with_jobs_fills_another_server_without_them(
         filled = decube("snapshots", "restore", *source, "--to-endpoint", other.etcd_address)
         assert filled.returncode == 0, filled.stderr
         assert "keys of jobs were left out" in filled.stderr
-        there = Cli({"DECUBE_ADDRESS": other.rest_address, "HOME": str(tmp_path)})
+        there = decube.with_variables(DECUBE_ADDRESS=other.rest_address)
         assert there("pods", "list", "-o", "name").stdout == "pod/a\n"
         assert there("jobs", "list", "-o", "name").stdout == ""

@@ -51,7 +51,8 @@ def publish(node: NodeProcess, decube: Cli) -> None:
 
 
 def owner_of(node: NodeProcess) -> Cli:
-    return Cli({"DECUBE_ADDRESS": node.rest_address, "HOME": str(node.directory)})
+    environment = {"DECUBE_ADDRESS": node.rest_address, "HOME": str(node.directory)}
+    return Cli(environment, reason="the subject is a server without access control")
 
 
 def gateway_status(node: NodeProcess) -> int:
@@ -165,7 +166,7 @@ async def check_the_first_job_survives(own: Store, stranger: Store) -> None:
         while True:
             try:
                 await stranger.txn(delete)
-            except (Denied, Unavailable):
+            except Denied, Unavailable:
                 continue
 
     clients = [asyncio.create_task(keep_deleting()) for _ in range(8)]

@@ -11,10 +11,11 @@ import httpx2
 import pytest
 from tests.support.access.principals import owner_of, user_with_rules
 from tests.support.jobs.plain_http import NO_CAS
+from tests.support.waiting import wait_until
 
 from decube.client.rest import RestClient, Upload
-from decube.client.routes import ACCESS, JOBS, RUNS, TRIGGERS
-from decube.kit.errors import Denied, Invalid
+from decube.client.routes import ACCESS, JOBS, RUNS, TOKENS, TRIGGERS
+from decube.kit.errors import DecubeError, Denied, Invalid, NotFound
 
 if TYPE_CHECKING:
     from tests.support.node import NodeProcess
@@ -106,3 +107,37 @@ def test_a_webhook_cannot_name_the_uploads_of_its_owner(
     httpx2.post(url, content=body, headers=headers, timeout=30, verify=NO_CAS)
     assert admin.call("GET", RUNS)["runs"] == []
     assert "no schedule or trigger can give" in json.dumps(admin.call("GET", f"{TRIGGERS}/ci"))
+
+
+def test_results_that_can_have_secrets_are_for_those_who_may_run_the_job(admin: RestClient) -> None:
+    """`view` downloaded the dump of a database, also with `restrict_logs`."""
+    secret = {"command": ["true"], "env_vars": {"secrets": [{"name": "KEY"}]}}
+    jobs: dict[str, dict[str, object]] = {
+        "plain": {"command": ["true"]},
+        "secret": secret,
+        "of-group": secret | {"authorized_groups": ["dba"]},
+        "restricted": {"command": ["true"], "authorized_groups": ["dba"], "restrict_logs": True},
+        "with-secret": {"steps": [{"name": "dump", "job": "secret"}]},
+        "with-restricted": {"steps": [{"name": "dump", "job": "restricted"}]},
+    }
+    runs = {}
+    for name, job in jobs.items():
+        admin.call("POST", JOBS, body={"name": name, **job})
+        runs[name] = admin.call("POST", RUNS, body={"job": name})["run"]["id"]
+
+    def readable_with(role: str, *groups: str) -> list[str]:
+        client, name = RestClient(admin.address, 30), "-".join((role, *groups))
+        client.token = admin.call("POST", TOKENS, body={"name": name, "groups": groups})["token"]
+        admin.call("PUT", f"{ACCESS}/grants", query={"role": role, "user": name})
+        wait_until(lambda: error_of(client, runs["plain"]) is NotFound, "the role applies")
+        return [job for job, run in runs.items() if error_of(client, run) is not Denied]
+
+    def error_of(client: RestClient, run: str) -> type[DecubeError]:
+        with pytest.raises((Denied, NotFound)) as raised:
+            client.call("GET", f"{RUNS}/{run}/files/dump.sql")
+        return raised.type
+
+    assert readable_with("view") == ["plain"]
+    assert readable_with("view", "dba") == ["plain", "restricted", "with-restricted"]
+    assert readable_with("edit") == ["plain", "secret", "with-secret"]
+    assert readable_with("edit", "dba") == list(jobs)

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 import pytest
-from tests.support.cli import InnerCli
 from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.jobs.real_server import RealJobServer
 from tests.support.node import NodeProcess
 from tests.support.pb.decube.jobs_pb2_grpc import DeCubeJobServiceStub
+from tests.support.users import executor_login, logged_in, turn_on_access_control
 from tests.support.waiting import wait_until
 
 from decube.client.rest import Upload
@@ -39,9 +39,11 @@ class Site:
     def __init__(self, node: NodeProcess, directory: Path) -> None:
         self.node, self.directory = node, directory
         self.server = RealJobServer(node)
+        self.server.client.token = turn_on_access_control(node)
         self.call = self.server.client.call
         self.executor = ExecutorProcess(directory / "executor", node.rest_address)
-        self.cli = InnerCli({"DECUBE_ADDRESS": node.rest_address, "HOME": str(directory)})
+        self.cli = logged_in(node, "edit")
+        self.options = (*OPTIONS, *executor_login(node, self.executor.name))
 
     def run(self, script: str, **fields: Any) -> dict[str, Any]:  # noqa: ANN401 - of a job
         return self.finished(self.server.submit("sh", "-ec", script, **fields))
@@ -69,7 +71,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         try:
             node.ensure_started()
             running = Site(node, Path(directory))
-            running.executor.start(*OPTIONS)
+            running.executor.start(*running.options)
             yield running
             running.executor.close()
         finally:
@@ -185,9 +187,8 @@ def test_only_the_executor_of_a_run_transfers_its_files_and_only_if_it_can(site:
 
 def test_a_restarted_executor_finishes_the_upload_and_secrets_stay_masked(site: Site) -> None:
     """The new executor does not know the secret, so the server must mask it."""
-    gate = site.directory / "gate"
-    script = f"""
-        echo waits; until [ -e {gate} ]; do sleep 0.02; done
+    script = """
+        echo waits; until [ -e gate ]; do sleep 0.02; done
         echo "URL=db://$KEY@host" >$DECUBE_OUTPUTS; echo built >$DECUBE_RESULTS/app
     """
     queued = site.server.submit(
@@ -199,10 +200,10 @@ def test_a_restarted_executor_finishes_the_upload_and_secrets_stay_masked(site: 
     )
     wait_until(lambda: queued.log == b"waits\n", "the job runs")
     site.executor.send(signal.SIGSTOP)
-    gate.touch()
+    (site.executor.directory / "runs" / f"{queued.id}.1" / "work" / "gate").touch()
     site.wait_for_result(queued)
     site.executor.kill()
-    site.executor.start(*OPTIONS)
+    site.executor.start(*site.options)
     run = site.finished(queued)
     assert (run["state"], run["attempt"]) == ("SUCCEEDED", 1)
     assert (run["outputs"], run["files"][0]["size_bytes"]) == ({"URL": "db://***@host"}, 6)

@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import grpc
 import pytest
 from google.protobuf.field_mask_pb2 import FieldMask
-from tests.support.cli import Cli
 from tests.support.pb.decube.jobs_pb2_grpc import DeCubeJobServiceStub
+from tests.support.users import logged_in, turn_on_access_control
+from tests.support.waiting import wait_until
 
 from decube.client.local_token import with_local_token
 from decube.client.rest import RestClient
@@ -18,7 +19,6 @@ from decube.pb.decube import jobs_pb2 as pb
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-    from pathlib import Path
 
     from tests.support.node import NodeProcess
 
@@ -117,8 +117,12 @@ def test_a_stopping_server_responds_to_a_wait_for_a_run(node: NodeProcess, api: 
 
 def test_a_log_is_followed_until_its_end(api: Api) -> None:
     run = api.start()
-    (executor,) = api.call("ListExecutors", pb.ListExecutorsRequest()).executors
-    assert (executor.name, executor.running, executor.runtime) == ("e1", 1, "process")
+
+    def executors() -> list[tuple[str, int, str]]:
+        listed = api.call("ListExecutors", pb.ListExecutorsRequest()).executors
+        return [(executor.name, executor.running, executor.runtime) for executor in listed]
+
+    wait_until(lambda: executors() == [("e1", 1, "process")], "the executor's run is counted")
     api.append(run, 0, "one\ntwo\n")
     stream = api.call("ReadLog", pb.ReadLogRequest(id=run, follow=True))
     assert next(stream) == pb.LogPiece(content=b"one\ntwo\n", offset=0, attempt=1)
@@ -140,12 +144,11 @@ def test_a_stream_ends_when_the_server_stops(api: Api, node: NodeProcess) -> Non
     assert ended.value.details() == "the server stops: call again"
 
 
-def test_a_stream_ends_with_the_token(node: NodeProcess, tmp_path: Path) -> None:
+def test_a_stream_ends_with_the_token(node: NodeProcess) -> None:
     node.ensure_started()
-    environment = {"DECUBE_ADDRESS": node.rest_address, "XDG_CONFIG_HOME": str(tmp_path / "own")}
-    decube = Cli(environment)
     admin = RestClient(node.rest_address, 30)
-    admin.token = decube("access", "init", "--yes").stdout.strip()
+    admin.token = turn_on_access_control(node)
+    decube = logged_in(node, "cluster-admin")
     victor = json.loads(decube("access", "tokens", "create", "victor", "-o", "json").stdout)
     decube("access", "grant", "view", "--user", "victor")
     with grpc.insecure_channel(node.grpc_address) as channel:

@@ -112,6 +112,7 @@ def test_deleting_the_account_ends_its_tokens_for_good(shop: Shop, tmp_path: Pat
     Member(shop.node.rest_address, token).call("GET", CONFIG_MAPS)
     shop.ada.call("DELETE", f"/kubernetes{accounts}/doomed")
     shop.create(accounts, "doomed")
+    shop.ada.call("GET", f"/kubernetes{accounts}")  # A list waits for the watch cache.
     assert "shop/doomed was deleted" in rejection_of(shop.node.rest_address, token)
     file.touch()
 
@@ -181,7 +182,7 @@ def test_a_run_does_not_help_its_requester_around_an_approval(shop: Shop, tmp_pa
     rights = {"runs": ["create", "get"], "runs/approve": ["create"]}
     lee, file = shop.add("lee", rights, "leads"), tmp_path / "go"
     approval = {"groups": ["leads", "system:serviceaccounts:shop"]}
-    shop.sam.publish("gated", steps=[{"name": "ask", "approval": approval}])
+    shop.sam.publish("gated", steps=[{"name": "ask", "approval": approval}], max_running=0)
     shop.sam.publish("proxy", f"{LEAK}; {HOLD}")
     lee.start("proxy", file)
     proxy = Member(shop.node.rest_address, leaked_token(file))

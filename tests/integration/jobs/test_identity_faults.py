@@ -102,7 +102,7 @@ def test_a_restore_revives_only_the_tokens_of_runs_that_continue(tmp_path: Path)
                 "--data-dir",
                 str(data),
             )
-            restored = InnerCli({})(*restore)
+            restored = InnerCli(reason="it writes the data directory of a stopped server")(*restore)
             assert restored.returncode == 0, restored.stderr
             shutil.copy(old / "cluster-secret.key", data)
             node.ensure_started()

@@ -7,11 +7,12 @@ from contextlib import closing
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.access.secured import owner_of, secure, succeed
+from tests.support.access.secured import secure
 from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.jobs.runbooks import tools_on_path
 from tests.support.network.switch import Switch
 from tests.support.node import NodeProcess
+from tests.support.users import executor_login, logged_in
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -41,19 +42,17 @@ def test_all_tools_reach_the_server(tmp_path: Path, *, is_port_open: bool) -> No
             node.environment["DECUBE_ORCHESTRATOR_ADDRESS"] = kubernetes
         with first.entered():
             node.ensure_started()
-        owner, executor = owner_of(node), ExecutorProcess(tmp_path / "executor", f"https://{rest}")
-        created = succeed(
-            owner, "access", "tokens", "create", "--executor", executor.name, "-o", "json"
-        )
-        token = json.loads(created)["token"]
+        executor = ExecutorProcess(tmp_path / "executor", f"https://{rest}")
+        login = executor_login(node, executor.name)
         account = "system:serviceaccount:default:default"
-        succeed(owner, "access", "grant", "edit", "--user", account, "-n", "default")
         job = {"name": "a", "command": ["sh", "-ec", SCRIPT], "service_account": "default/default"}
-        succeed(owner, "jobs", "create", "-f", "-", typed=json.dumps(job))
         ca = str(tmp_path / "data/kubernetes/ca.crt")
         with second.entered(), closing(executor):
-            executor.start("--token", token, "--cacert", ca, environment=tools_on_path())
-            assert succeed(owner, "jobs", "run", "a", "--wait").splitlines() == [
+            admin = logged_in(node, "cluster-admin")
+            admin.succeed("access", "grant", "edit", "--user", account, "-n", "default")
+            admin.succeed("jobs", "create", "-f", "-", typed=json.dumps(job))
+            executor.start(*login, "--cacert", ca, environment=tools_on_path())
+            assert logged_in(node, "edit").succeed("jobs", "run", "a", "--wait").splitlines() == [
                 f"https://{kubernetes}" if is_port_open else f"https://{rest}/kubernetes",
                 *("configmap/made", "web", "configmap/made", ".."),
             ]

@@ -45,7 +45,9 @@ def test_a_new_machine_needs_only_the_snapshot_and_the_cluster_secret(tmp_path: 
         shutil.copytree(data / "snapshots", backup / "snapshots")
         shutil.rmtree(data)
         options = ("--from", backup, "--data-dir", data, "--secret-file", tmp_path / "saved.key")
-        restored = InnerCli({})("snapshots", "restore", "before", *map(str, options))
+        restored = InnerCli(reason="it writes the data directory of a stopped server")(
+            "snapshots", "restore", "before", *map(str, options)
+        )
         assert restored.returncode == 0, restored.stderr
         cluster.node.ensure_started()
 

@@ -112,13 +112,16 @@ def test_a_team_frees_its_own_bytes(cluster: SharedCluster, tmp_path: Path) -> N
     cluster.wait_for(waiting, "SUCCEEDED")
 
 
-def test_apply_says_that_its_namespace_is_not_for_jobs(
+def test_a_command_for_a_namespace_changes_no_global_job_by_accident(
     cluster: SharedCluster, tmp_path: Path
 ) -> None:
+    """`apply -n staging` replaced the job of `apply -n production`."""
     (file := tmp_path / "job.yaml").write_text("name: plain\ncommand: [ls]\n")
-    errors = cluster.cli("delete", "-n", "shop", "-f", str(file), is_ok=False)
-    assert "job plain is global" in errors
-    assert "write `namespace: shop`" in errors
+    for command in ("apply", "diff", "delete"):
+        errors = cluster.cli(command, "-n", "shop", "-f", str(file), is_ok=False)
+        assert "job plain has no namespace, so it is global" in errors
+        assert "write `namespace: shop`" in errors
+    file.write_text('name: plain\nnamespace: ""\ncommand: [ls]\n')
     assert cluster.cli("apply", "-n", "shop", "-f", str(file)) == "job/plain created"
     file.write_text("name: plain\nnamespace: bank\ncommand: [ls]\n")
     errors = cluster.cli("apply", "-n", "shop", "-f", str(file), is_ok=False)

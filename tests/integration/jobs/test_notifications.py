@@ -27,8 +27,8 @@ def test_a_cancelled_run_is_reported_to_its_job_and_its_callback_url(tmp_path: P
         send(request, b"")
 
     settings = {
-        "DECUBE_JOBS_NOTIFICATIONS_ALLOWED_NETWORKS": "127.0.0.0/8",
-        "DECUBE_JOBS_NOTIFICATIONS_SIGNING_SECRET": "a secret",
+        "DECUBE_NOTIFICATIONS_ALLOWED_NETWORKS": "127.0.0.0/8",
+        "DECUBE_NOTIFICATIONS_SIGNING_SECRET": "a secret",
     }
     with responding(receive) as address, NodeProcess(tmp_path, **settings) as node:
         node.ensure_started()
@@ -62,5 +62,5 @@ def test_an_undelivered_notification_is_a_problem(tmp_path: Path) -> None:
 
         wait_until(messages, "the problem is listed")
         assert messages() == [
-            "its mail notification was dropped: no mail is sent: set jobs.notifications.mail_server"
+            "its mail notification was dropped: no mail is sent: set notifications.mail_server"
         ]

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 import pytest
-from tests.support.cli import Cli
 from tests.support.pb.octavius import octavius_pb2_grpc as stubs
+from tests.support.users import logged_in, turn_on_access_control
 from tests.support.waiting import wait_until
 
 from decube.client.local_token import with_local_token
@@ -17,7 +17,6 @@ from decube.pb.octavius import octavius_pb2 as pb
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-    from pathlib import Path
 
     from tests.support.node import NodeProcess
 
@@ -219,12 +218,11 @@ def test_calls_without_a_token_or_a_registration_are_rejected(octavius: Octavius
     assert rejected.value.details() == "executor not registered"
 
 
-def test_access_control_decides_about_tokens_in_messages(node: NodeProcess, tmp_path: Path) -> None:
+def test_access_control_decides_about_tokens_in_messages(node: NodeProcess) -> None:
     """An executor sends its token once, and can do nothing after the token was revoked."""
     node.ensure_started()
-    environment = {"DECUBE_ADDRESS": node.rest_address, "XDG_CONFIG_HOME": str(tmp_path / "own")}
-    decube = Cli(environment)
-    admin = decube("access", "init", "--yes").stdout.strip()
+    admin = turn_on_access_control(node)
+    decube = logged_in(node, "cluster-admin")
     eve = decube("access", "tokens", "create", "eve", "-o", "json")
     decube("access", "grant", "edit", "--user", "eve")
     executor = decube("access", "tokens", "create", "--executor", "e1", "-o", "json")
@@ -261,7 +259,7 @@ def test_access_control_decides_about_tokens_in_messages(node: NodeProcess, tmp_
         for entry in entries
         if (entry["verb"], entry.get("resource")) == ("create", "runs")
     ]
-    assert queued == [("eve", "refused"), ("admin", "allowed")]
+    assert queued == [("eve", "refused"), ("first", "allowed")]
 
 
 def _code_of(health: stubs.HealthServicesStub, executor: str) -> str:

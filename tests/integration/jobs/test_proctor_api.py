@@ -13,6 +13,7 @@ from tests.support.cli import Cli
 from tests.support.network.http1 import connected
 from tests.support.network.websocket import CLOSE, TEXT, WebSocketClient, handshake
 from tests.support.node import NodeProcess
+from tests.support.users import logged_in, turn_on_access_control
 
 from decube.client.local_token import with_local_token
 from decube.client.rest import RestClient
@@ -141,7 +142,8 @@ async def test_a_job_is_published_and_run(proctor: Proctor) -> None:
     }
     rest = with_local_token(RestClient(proctor.node.rest_address, 30))
     path = "/api/v1/executors/e1"
-    session = rest.call("POST", f"{path}/sessions", body={"instance": "a"})["session"]
+    registration = {"instance": "a", "runtime": "container"}
+    session = rest.call("POST", f"{path}/sessions", body=registration)["session"]
     expected = {"session": session, "free": 1}
     (taken,) = rest.call("POST", f"{path}/work", body=expected)["assignments"]
     assert taken["environment"]["KEY"] == "correct horse"
@@ -178,7 +180,8 @@ def test_a_schedule_is_created_listed_and_removed(proctor: Proctor) -> None:
     address = proctor.node.rest_address
     rest = with_local_token(RestClient(address, 30))
     run = rest.call("POST", f"/api/v1/schedules/{schedule['id']}/trigger")["id"]
-    stored = Cli({"DECUBE_ADDRESS": address})("kv", "get", f"/decube/runs/{run}").stdout
+    owner = Cli({"DECUBE_ADDRESS": address}, reason="only the stored row has the recipients")
+    stored = owner("kv", "get", f"/decube/runs/{run}").stdout
     assert "ops@example.com" in stored
     assert "ada@example.com" in stored
 
@@ -264,10 +267,9 @@ async def test_the_first_version_has_its_own_routes(proctor: Proctor) -> None:
     assert proctor.call("GET", path) == TextResponse(404, "Job not found")
 
 
-def test_access_control_decides_about_the_token(proctor: Proctor, tmp_path: Path) -> None:
-    address = proctor.node.rest_address
-    decube = Cli({"DECUBE_ADDRESS": address, "XDG_CONFIG_HOME": str(tmp_path / "own")})
-    admin = proctor._replace(token=decube("access", "init", "--yes").stdout.strip())
+def test_access_control_decides_about_the_token(proctor: Proctor) -> None:
+    admin = proctor._replace(token=turn_on_access_control(proctor.node))
+    decube = logged_in(proctor.node, "cluster-admin")
     eve = json.loads(decube("access", "tokens", "create", "eve", "-o", "json").stdout)
     decube("access", "grant", "edit", "--user", "eve")
     user = proctor._replace(token=eve["token"])

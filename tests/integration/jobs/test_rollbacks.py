@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import shutil
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
@@ -14,6 +13,7 @@ from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.jobs.plain_http import NO_CAS
 from tests.support.node import EtcdProcess, NodeProcess
 from tests.support.replication.replicas import Replicas
+from tests.support.users import as_owner, executor_login, logged_in, turn_on_access_control
 from tests.support.waiting import wait_until
 
 from decube.daemon.recovery.server import PENDING_FILE
@@ -29,8 +29,8 @@ SCRIPT = 'echo "$DECUBE_RUN_ID" >>"$file.starts"; until [ -e "$file" ]; do sleep
 class Jobs:
     """The jobs `serial` and `free` of a server. Each run has a name and waits for its file."""
 
-    def __init__(self, node: NodeProcess, directory: Path) -> None:
-        self.node = node
+    def __init__(self, node: NodeProcess, directory: Path, token: str = "") -> None:
+        self.node, self._token = node, token
         self.ids: dict[str, str] = {}
         self._directory = directory
         job = {"command": ["sh", "-c", SCRIPT], "env_vars": {"args": [{"name": "file"}]}}
@@ -38,7 +38,7 @@ class Jobs:
         self.call("POST", "jobs", {**job, "name": "free"})
 
     def call(self, method: str, path: str, body: object = None) -> Any:  # noqa: ANN401 - JSON
-        token = (self.node.directory / "data" / "local-token").read_text().strip()
+        token = self._token or (self.node.directory / "data" / "local-token").read_text().strip()
         url = f"http://{self.node.rest_address}/api/v1/{path}"
         headers = {"authorization": f"Bearer {token}"}
         response = httpx2.request(
@@ -87,9 +87,11 @@ class Jobs:
 
 
 @contextmanager
-def executor_of(node: NodeProcess, directory: Path) -> Iterator[ExecutorProcess]:
+def executor_of(
+    node: NodeProcess, directory: Path, *, logs_in: bool = False
+) -> Iterator[ExecutorProcess]:
     executor = ExecutorProcess(directory / "executor", node.rest_address)
-    executor.start("--capacity", "4")
+    executor.start("--capacity", "4", *(executor_login(node, executor.name) if logs_in else ()))
     try:
         yield executor
     finally:
@@ -100,9 +102,10 @@ def test_a_restore_in_place_keeps_what_became_of_runs(tmp_path: Path) -> None:
     """A run that had ended stayed RUNNING forever, and running ones were killed and repeated."""
     with NodeProcess(tmp_path, **SETTINGS) as node:
         node.ensure_started()
-        decube = InnerCli({"DECUBE_ADDRESS": node.rest_address})
-        with executor_of(node, tmp_path):
-            jobs = Jobs(node, tmp_path)
+        token = turn_on_access_control(node)
+        decube = logged_in(node, "admin")
+        with executor_of(node, tmp_path, logs_in=True):
+            jobs = Jobs(node, tmp_path, token)
             jobs.begin()
             assert decube("snapshots", "create", "before").returncode == 0
             jobs.advance()
@@ -131,9 +134,10 @@ def test_a_restore_on_a_new_machine_asks_the_executors(tmp_path: Path) -> None:
     data, old = tmp_path / "data", tmp_path / "old"
     with NodeProcess(tmp_path, **SETTINGS) as node:
         node.ensure_started()
-        decube = InnerCli({"DECUBE_ADDRESS": node.rest_address})
-        with executor_of(node, tmp_path):
-            jobs = Jobs(node, tmp_path)
+        token = turn_on_access_control(node)
+        decube = logged_in(node, "edit")
+        with executor_of(node, tmp_path, logs_in=True):
+            jobs = Jobs(node, tmp_path, token)
             jobs.begin()
             assert decube("snapshots", "create").returncode == 0
             jobs.advance()
@@ -141,11 +145,11 @@ def test_a_restore_on_a_new_machine_asks_the_executors(tmp_path: Path) -> None:
             data.rename(old)
 
             restore = ("snapshots", "restore", "--from", str(old), "--data-dir", str(data))
-            planned = decube(*restore, "--dry-run", "-o", "json")
+            on_server = InnerCli(reason="it writes the data directory of a stopped server")
+            planned = on_server(*restore, "--dry-run", "-o", "json")
             assert set(jobs.outcomes(planned.stdout).values()) == {"in_doubt"}
             assert not data.exists()
-            assert decube(*restore).returncode == 0
-            shutil.copy(old / "local-token", data)
+            assert on_server(*restore).returncode == 0
             node.ensure_started()
 
             jobs.wait("SUCCEEDED", "ended")
@@ -170,16 +174,16 @@ def test_a_restore_on_a_new_machine_asks_the_executors(tmp_path: Path) -> None:
 
 def test_a_filled_etcd_and_an_interrupted_promotion_hold_queued_runs(tmp_path: Path) -> None:
     def held(server: NodeProcess) -> str:
-        listed = InnerCli({"DECUBE_ADDRESS": server.rest_address})(
-            "jobs", "runs", "--state", "in_doubt", "-o", "name"
-        )
-        return listed.stdout
+        return owner_of(server).succeed("jobs", "runs", "--state", "in_doubt", "-o", "name")
+
+    def owner_of(server: NodeProcess) -> InnerCli:
+        return as_owner(server, reason="the owner moves the server's files into an etcd")
 
     for name in ("etcd", "other"):
         (tmp_path / name).mkdir()
     with NodeProcess(tmp_path, **SETTINGS) as node, EtcdProcess(tmp_path / "etcd") as etcd:
         node.ensure_started()
-        decube = InnerCli({"DECUBE_ADDRESS": node.rest_address})
+        decube = owner_of(node)
         jobs = Jobs(node, tmp_path)
         jobs.queue("free", "queued")
         assert decube("snapshots", "create").returncode == 0
@@ -216,7 +220,10 @@ async def test_only_a_promotion_that_may_lose_writes_holds_runs(tmp_path: Path) 
         executor.start("--capacity", "4")
         jobs.wait("RUNNING", "started", "new")
         jobs.finish("started", "new")
-        decube = Cli({"DECUBE_ADDRESS": second.rest_address})
+        decube = Cli(
+            {"DECUBE_ADDRESS": second.rest_address},
+            reason="the test promotes and compares the replicas without access control",
+        )
         assert jobs.ids["waiting"] in decube("jobs", "cancel", "--in-doubt").stdout
         assert jobs.starts() == dict.fromkeys(("ended", "started", "new"), 1)
 

@@ -6,10 +6,11 @@ import json
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import Cli
 from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.users import as_owner, executor_login, logged_in, turn_on_access_control
 from tests.support.waiting import wait_until
+lazy from tests.support.cli import Cli
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -24,16 +25,19 @@ JOB = {
 }
 
 
+def publish(admin: Cli, job: object) -> None:
+    admin.succeed("jobs", "create", "--job-path", "-", typed=json.dumps(job))
+
+
 @pytest.fixture
 def decube(node: NodeProcess, tmp_path: Path) -> Iterator[Cli]:
-    """Return the command for a server that has the job and an executor."""
+    """Return a user of a server that has the job and an executor."""
     node.ensure_started()
-    cli = Cli({"DECUBE_ADDRESS": node.rest_address, "HOME": str(tmp_path)})
+    turn_on_access_control(node)
+    cli = logged_in(node, "edit")
     executor = ExecutorProcess(tmp_path / "executor", node.rest_address)
-    executor.start()
-    (tmp_path / "hello.json").write_text(json.dumps(JOB))
-    created = cli("jobs", "create", "--job-path", str(tmp_path / "hello.json"))
-    assert created.returncode == 0, created.stderr
+    executor.start(*executor_login(node, executor.name))
+    publish(logged_in(node, "admin"), JOB)
     wait_until(lambda: executor.name in cli("executor", "list").stdout, "it is connected")
     yield cli
     executor.close()
@@ -59,18 +63,17 @@ def test_an_executor_connects_to_a_server_with_the_kubernetes_api(tmp_path: Path
         server.ensure_started()
         executor.address = server.rest_address
         executor.start()
-        cli = Cli({"DECUBE_ADDRESS": server.rest_address, "HOME": str(tmp_path)})
+        cli = as_owner(server, reason="the subject is an executor without a token")
         wait_until(lambda: executor.name in cli("executor", "list").stdout, "it is connected")
     finally:
         executor.close()
         server.kill()
 
 
-def test_a_run_that_no_executor_can_take_says_so(decube: Cli, tmp_path: Path) -> None:
+def test_a_run_that_no_executor_can_take_says_so(decube: Cli, node: NodeProcess) -> None:
     """It was PENDING without a reason, and `run --wait` printed nothing."""
     far = {"name": "far", "command": ["true"], "requires": {"zone": "mars", "runtime": "process"}}
-    (tmp_path / "far.json").write_text(json.dumps(far))
-    decube("jobs", "create", "--job-path", str(tmp_path / "far.json"))
+    publish(logged_in(node, "admin"), far)
     queued = decube("jobs", "run", "far")
     reason = "no connected executor has the labels runtime=process, zone=mars"
     assert queued.stderr == f"decube: it waits: {reason}\n"
@@ -88,8 +91,12 @@ def test_the_connected_executors_are_listed(decube: Cli) -> None:
     assert row.split()[:3] == [executor["name"], "0/10", "runtime=process"]
 
 
-def test_without_access_control_the_owner_finds_the_own_runs(decube: Cli) -> None:
+def test_without_access_control_the_owner_finds_the_own_runs(node: NodeProcess) -> None:
     """`decube jobs runs --mine` printed nothing: it looked for the runs of system:anonymous."""
+    node.ensure_started()
+    owner = as_owner(node, reason="the subject is a server without access control")
+    decube = owner.with_variables(DECUBE_ADDRESS=node.rest_address)
+    publish(decube, JOB)
     run_id = decube("jobs", "run", "hello", "name=Ann").stdout.strip()
     assert decube("jobs", "runs", "--mine", "-o", "name").stdout == f"run/{run_id}\n"
 
@@ -104,10 +111,9 @@ def test_octavius_commands_run_a_job_and_show_its_log(decube: Cli) -> None:
     assert decube("jobs", "execute", "--job-name", "other").returncode == 3
 
 
-def test_a_run_is_cancelled_and_started_again(decube: Cli, tmp_path: Path) -> None:
+def test_a_run_is_cancelled_and_started_again(decube: Cli, node: NodeProcess) -> None:
     slow = {"name": "slow", "command": ["sleep", "1000"]}
-    (tmp_path / "slow.json").write_text(json.dumps(slow))
-    decube("jobs", "create", "--job-path", str(tmp_path / "slow.json"))
+    publish(logged_in(node, "admin"), slow)
     run_id = decube("jobs", "run", "slow").stdout.strip()
     assert decube("jobs", "cancel", run_id).returncode == 0
     decube("jobs", "logs", run_id, "-f")

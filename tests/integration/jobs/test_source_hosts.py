@@ -15,13 +15,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import InnerCli
 from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.jobs.git_host import GitHost
 from tests.support.node import NodeProcess
 from tests.support.replication.replicas import Replicas
 from tests.support.tools import require
+from tests.support.users import as_owner, executor_login, logged_in, turn_on_access_control
 from tests.support.waiting import wait_until
+lazy from tests.support.cli import InnerCli
 
 from decube.config.sections.jobs import GitSettings
 from decube.jobs.sources.contents import read_contents
@@ -60,8 +61,8 @@ async def read(
         assert not list(scratch.glob("*"))
 
 
-def jobs(node: NodeProcess, *arguments: str, code: int = 0) -> str:
-    done = InnerCli({"DECUBE_ADDRESS": node.rest_address})("jobs", *arguments)
+def jobs(cli: InnerCli, *arguments: str, code: int = 0) -> str:
+    done = cli("jobs", *arguments)
     assert done.returncode == code, done.stderr
     return (done.stderr if code else done.stdout).strip()
 
@@ -220,32 +221,35 @@ def test_a_missing_git_and_a_silent_host_are_problems(host: GitHost, tmp_path: P
     settings = {"DECUBE_JOBS_GIT_ALLOWED_NETWORKS": "127.0.0.1/32", "DECUBE_JOBS_GIT_TIMEOUT": "1s"}
     with NodeProcess(tmp_path, PATH=str(programs), **settings) as node:
         node.ensure_started()
-        assert "has no program git" in jobs(node, "sources", "add", "ops", host.url, code=1)
-        doctor = InnerCli({"DECUBE_ADDRESS": node.rest_address})
-        report = doctor("doctor", "--data-dir", str(tmp_path / "data")).stdout
+        turn_on_access_control(node)
+        admin, user = logged_in(node, "admin"), logged_in(node, "edit")
+        assert "has no program git" in jobs(admin, "sources", "add", "ops", host.url, code=1)
+        report = user("doctor").stdout
         assert "JobSource ops: the leading server has no program git" in " ".join(report.split())
         (programs / "git").symlink_to(require("git"))
         host.may_respond.clear()
-        assert "jobs.git.timeout" in jobs(node, "sources", "sync", "ops", code=1)
+        assert "jobs.git.timeout" in jobs(user, "sources", "sync", "ops", code=1)
 
 
 @pytest.mark.slow
 def test_a_new_commit_is_published_without_a_request(host: GitHost, tmp_path: Path) -> None:
     with NodeProcess(tmp_path, DECUBE_JOBS_GIT_ALLOWED_NETWORKS="127.0.0.1/32") as node:
         node.ensure_started()
+        turn_on_access_control(node)
+        admin, user = logged_in(node, "admin"), logged_in(node, "edit")
         host.commit({"old.yaml": JOB.replace("hello", "old")})
-        jobs(node, "sources", "add", "ops", host.url, "--interval", "10s")
+        jobs(admin, "sources", "add", "ops", host.url, "--interval", "10s")
         host.commit({"old.yaml": None})
-        assert "job/old" in jobs(node, "sources", "sync", "ops", "-o", "json")
-        jobs(node, "delete", "old")
+        assert "job/old" in jobs(user, "sources", "sync", "ops", "-o", "json")
+        jobs(admin, "delete", "old")
         host.requests.clear()
         wait_until(
-            lambda: "job/old" not in jobs(node, "sources", "show", "ops", "-o", "json"),
+            lambda: "job/old" not in jobs(user, "sources", "show", "ops", "-o", "json"),
             "it is checked",
         )
         assert sum("info/refs" in path for path in host.requests) == 1  # and is not fetched
         commit = host.commit({"hello.sh": "echo two"})
-        wait_until(lambda: commit in jobs(node, "describe", "hello"), "the commit is published")
+        wait_until(lambda: commit in jobs(user, "describe", "hello"), "the commit is published")
 
 
 async def test_a_promoted_standby_has_the_scripts_and_syncs(host: GitHost, tmp_path: Path) -> None:
@@ -258,7 +262,9 @@ async def test_a_promoted_standby_has_the_scripts_and_syncs(host: GitHost, tmp_p
     async with replicas:
         primary, standby = replicas["a"], replicas["b"]
         add = ("sources", "add", "ops", host.url, "--git-token-file", str(tmp_path / "token"))
-        await asyncio.to_thread(jobs, primary, *add)
+        reason = "the test promotes and compares the replicas without access control"
+        old, new = (as_owner(server, reason=reason) for server in (primary, standby))
+        await asyncio.to_thread(jobs, old, *add)
         await replicas.wait_until_equal()
         primary.kill()
         standby.promote()
@@ -266,9 +272,9 @@ async def test_a_promoted_standby_has_the_scripts_and_syncs(host: GitHost, tmp_p
         executor = ExecutorProcess(tmp_path / "executor", standby.rest_address)
         executor.start()
         try:
-            assert jobs(standby, "run", "hello", "--wait") == "one"
-            jobs(standby, "sources", "sync", "ops")
-            assert jobs(standby, "run", "hello", "--wait") == "two"
+            assert jobs(new, "run", "hello", "--wait") == "one"
+            jobs(new, "sources", "sync", "ops")
+            assert jobs(new, "run", "hello", "--wait") == "two"
         finally:
             executor.close()
 
@@ -276,18 +282,19 @@ async def test_a_promoted_standby_has_the_scripts_and_syncs(host: GitHost, tmp_p
 def test_a_restore_brings_back_a_source_with_its_scripts(host: GitHost, tmp_path: Path) -> None:
     with NodeProcess(tmp_path, DECUBE_JOBS_GIT_ALLOWED_NETWORKS="127.0.0.1/32") as node:
         node.ensure_started()
-        cli = InnerCli({"DECUBE_ADDRESS": node.rest_address})
-        jobs(node, "sources", "add", "ops", host.url)
-        snapshot = cli("snapshots", "create", "-o", "name").stdout.strip()
-        jobs(node, "sources", "remove", "ops", "--delete-jobs")
+        turn_on_access_control(node)
+        admin, user = logged_in(node, "admin"), logged_in(node, "edit")
+        jobs(admin, "sources", "add", "ops", host.url)
+        snapshot = admin("snapshots", "create", "-o", "name").stdout.strip()
+        jobs(admin, "sources", "remove", "ops", "--delete-jobs")
         host.commit({"hello.sh": "echo two"})
-        restored = cli("snapshots", "restore", snapshot, "--yes")
+        restored = admin("snapshots", "restore", snapshot, "--yes")
         assert restored.returncode == 0, restored.stderr
         executor = ExecutorProcess(tmp_path / "executor", node.rest_address)
-        executor.start()
+        executor.start(*executor_login(node, executor.name))
         try:
-            assert jobs(node, "run", "hello", "--wait") == "one"
-            jobs(node, "sources", "sync", "ops")
-            assert jobs(node, "run", "hello", "--wait") == "two"
+            assert jobs(user, "run", "hello", "--wait") == "one"
+            jobs(user, "sources", "sync", "ops")
+            assert jobs(user, "run", "hello", "--wait") == "two"
         finally:
             executor.close()

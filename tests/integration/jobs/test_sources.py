@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import os
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -14,7 +16,7 @@ from tests.support.node import NodeProcess
 from tests.support.waiting import wait_until
 
 from decube.client.routes import JOB_SOURCES, JOBS, PROBLEMS, RUNS, SCHEDULES
-from decube.kit.errors import Denied
+from decube.kit.errors import Denied, NotFound
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -162,9 +164,50 @@ def test_what_leaves_the_repository_is_deleted_only_with_prune(teams: Teams, hos
     ada.jobs("sources", "sync", "ops")
     assert names(ada) == ["b", "hello", "nightly"]
     assert "schedule/nightly, job/hello" in problems(ada, "LeftRepository")[0]["message"]
+    left = ada.call("GET", "/api/v1/schedules/nightly")["schedule"]
+    assert (left["paused"], left["next"]) == (True, []), "it kept running"
     ada.jobs("sources", "update", "ops", "--prune")
     assert names(ada) == ["b"]
     ada.jobs("sources", "remove", "ops", "--delete-jobs")
+    assert names(ada) == []
+
+
+def test_a_schedule_that_left_runs_again_only_if_it_returns_or_is_resumed(
+    teams: Teams, host: GitHost
+) -> None:
+    ada, path = teams.ada, "/api/v1/schedules/nightly"
+
+    def runs_after(times: str | None) -> bool:
+        host.commit({"jobs/times.yaml": times})
+        ada.jobs("sources", "sync", "ops")
+        return bool(ada.call("GET", path)["schedule"]["next"])
+
+    host.commit(files_of("one") | {"jobs/times.yaml": NIGHTLY})
+    add(ada, host)
+    assert [runs_after(times) for times in (None, NIGHTLY, None)] == [False, True, False]
+    ada.call("DELETE", f"{JOB_SOURCES}/ops")
+    assert ada.call("GET", path)["schedule"]["paused"]
+    assert ada.call("POST", f"{path}/resume")["schedule"]["next"]
+    ada.call("DELETE", path)
+    ada.call("DELETE", "/api/v1/jobs/hello")
+
+
+def test_a_source_is_removed_while_its_status_changes(teams: Teams, host: GitHost) -> None:
+    """The removal once failed with 409 if the leader recorded a sync at the same time."""
+    ada, source = teams.ada, f"{JOB_SOURCES}/ops"
+    host.commit(files_of("one"))
+
+    def request_sync() -> None:
+        with suppress(NotFound):
+            ada.call("POST", f"{source}/sync")
+
+    with ThreadPoolExecutor(3) as pool:
+        for _ in range(15):
+            ada.call("POST", JOB_SOURCES, body={"name": "ops", "url": host.url, "path": "jobs"})
+            requests = [pool.submit(request_sync) for _ in range(3)]
+            assert ada.call("DELETE", source, query={"delete_jobs": "true"}) == {"deleted": True}
+            for request in requests:
+                request.result()
     assert names(ada) == []
 
 

@@ -11,10 +11,10 @@ import grpc
 import httpx2
 import pytest
 from google.protobuf.field_mask_pb2 import FieldMask
-from tests.support.cli import InnerCli
 from tests.support.jobs.fleet import Fleet
 from tests.support.jobs.plain_http import NO_CAS
 from tests.support.pb.decube.jobs_pb2_grpc import DeCubeJobServiceStub
+from tests.support.users import logged_in, turn_on_access_control
 from tests.support.waiting import wait_until
 
 from decube.client.local_token import with_local_token
@@ -46,9 +46,10 @@ def deliver(server: NodeProcess, secret: str, **payload: str) -> httpx2.Response
 
 def test_commands_and_calls_manage_a_trigger(node: NodeProcess) -> None:
     node.ensure_started()
-    owner = with_local_token(RestClient(node.rest_address, 30))
+    owner = RestClient(node.rest_address, 30)
+    owner.token = turn_on_access_control(node)
     owner.call("POST", JOBS, body=JOB)
-    cli = InnerCli({"DECUBE_ADDRESS": node.rest_address})
+    cli = logged_in(node, "edit")
 
     def triggers(*words: str) -> str:
         done = cli("jobs", "triggers", *words)
@@ -91,7 +92,7 @@ def test_commands_and_calls_manage_a_trigger(node: NodeProcess) -> None:
     assert deliver(node, secret, ref="other").status_code == 401
     assert deliver(node, rotated, ref="other").status_code == 201
     assert rotated not in triggers("list", "-o", "json") + node.log.read_text()
-    assert cli("snapshots", "restore", "early", "--yes").returncode == 0
+    assert logged_in(node, "admin")("snapshots", "restore", "early", "--yes").returncode == 0
     assert "has no secret" in deliver(node, secret, ref="v2").text
     secret = json.loads(triggers("rotate", "ci", "-o", "json"))["secret"]
     assert deliver(node, secret, ref="other").json()["result"] == "duplicate"

@@ -59,6 +59,7 @@ CHANGED_BY_THE_TEAM: Final = {
 _VOLATILE: Final = re.compile(
     r"[0-9a-f-]{36}|\d{4}-\d\d-\d\dt[\d:.]+"
     r'|(?<=version":")\d+|(?<=\x06[\x01-\x06])\d+'  # resource versions in JSON and in protobuf
+    r"|, \('connection', 'close'\)"  # It depends on when an unread body has arrived.
 )
 
 
@@ -143,7 +144,8 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 def findings_of(cluster: Cluster, caller: Caller, pair: tuple[Request, Request]) -> Iterator[str]:
     """Send a request for existing objects and that for absent ones, and yield what is wrong."""
-    for _ in range(3 if pair[0].is_read else 1):  # The caller's own objects can change.
+    # The caller's own objects can change, and a denial that precedes its body names no namespace.
+    for _ in range(5):
         outcomes = [caller.send(request) for request in dict.fromkeys(pair)]
         for outcome in outcomes:
             if cluster.canaries.search(outcome.text):
@@ -152,6 +154,8 @@ def findings_of(cluster: Cluster, caller: Caller, pair: tuple[Request, Request])
                 yield f"no decision: {pair[0]}: {outcome}"
         if len({cluster.comparable(pair[0], outcome) for outcome in outcomes}) == 1:
             return
+        if not pair[0].is_read and any(outcome.is_ok for outcome in outcomes):
+            break
     yield f"a difference: {pair[0]}: {outcomes}"
 
 

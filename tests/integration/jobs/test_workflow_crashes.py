@@ -22,7 +22,7 @@ SEED = int(os.environ.get("TEST_SEED", "66"))
 
 
 def check_each_step_ran_once(crashed: CrashedRun) -> None:
-    assert crashed.run["state"] == "SUCCEEDED"
+    assert crashed.run["state"] == "SUCCEEDED", crashed.steps
     expected = [f"{event} {name}" for event in ("start", "end") for name in EXECUTIONS]
     assert sorted(crashed.trace()) == sorted(expected)
 

@@ -16,7 +16,7 @@ from tests.support.cli import InnerCli
 from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.jobs.plain_http import NO_CAS
 from tests.support.jobs.workflows import step
-from tests.support.old_release import extract_old_program
+from tests.support.old_release import OLDEST_MIXED, extract_old_program
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.pb.octavius.octavius_pb2_grpc import JobServiceStub
 from tests.support.waiting import wait_until
@@ -47,6 +47,7 @@ echo "$(cat "$APP") $VERSION" > "$work/$EXECUTOR_NAME"
 """
 SHIP = {
     "name": "ship",
+    "max_running": 0,
     "env_vars": {"args": [{"name": "work", "required": True}]},
     "steps": [
         step("build", command=["sh", "-ec", BUILD], outputs=["VERSION"], results=["app"]),
@@ -68,7 +69,7 @@ ONCE_EACH = {"build": 1, "web-1": 1, "web-2": 1}
 
 
 class Team:
-    """Ann requests runs, and Bob approves them. `old` is an executor of the last release."""
+    """Ann requests runs, and Bob approves them. `old` is an executor of 0.7.0."""
 
     def __init__(self, server: Orchestrator, processes: ExitStack) -> None:
         self.server = server
@@ -96,7 +97,7 @@ class Team:
         executor.name = name
         if name == "old":
             (release := directory / "release").mkdir()
-            executor.program = extract_old_program(release)
+            executor.program = extract_old_program(release, OLDEST_MIXED)
         created = self.owner.call("POST", TOKENS, body={"name": name, "kind": "executor"})
         (token := directory / f"{name}.token").write_text(created["token"])
         executor.start(f"--token-file={token}", f"--label=role={role}")
@@ -105,8 +106,12 @@ class Team:
         wait_until(lambda: self.cli("ada", "executor", "list").count("role=") == 3, "3 executors")
 
     def cli(self, user: str, *arguments: str, is_ok: bool = True) -> str:
-        environment = {"DECUBE_ADDRESS": self.server.rest_address}
-        done = InnerCli(environment | {"DECUBE_TOKEN": self.tokens[user]})(*arguments)
+        environment = {
+            "DECUBE_ADDRESS": self.server.rest_address,
+            "DECUBE_TOKEN": self.tokens[user],
+        }
+        reason = "each user has a token, and Ada also restores the server's data directory"
+        done = InnerCli(environment, reason=reason)(*arguments)
         assert (done.returncode == 0) is is_ok, done.stdout + done.stderr
         return done.stdout + ("" if is_ok else done.stderr)
 
@@ -171,27 +176,15 @@ def test_a_value_and_a_file_reach_all_machines_after_an_approval(
     assert shipment.starts() == ONCE_EACH
 
 
-def test_an_old_executor_gets_only_runs_without_outputs_and_files(team: Team) -> None:
+def test_an_executor_of_0_7_takes_part_in_a_workflow(team: Team) -> None:
     old, hello = {"role": "old"}, ["sh", "-c", 'echo "hello $STEP_NAME"']
     producer = step("make", command=["sh", "-c", 'echo V=1 > "$DECUBE_OUTPUTS"'], outputs=["V"])
     consumer = step("use", "make", command=["sh", "-c", 'echo "got $V"'], requires=old)
     consumer["inputs"] = [{"step": "make", "value": "V"}]
     everywhere = step("all", "use", command=hello, fan_out={"machines_min": 3})
-    for job in (
-        {"name": "plain", "command": hello, "requires": old},
-        {"name": "mixed", "steps": [producer, consumer, everywhere]},
-        {"name": "outputs", "steps": [producer], "requires": old},
-        {"name": "files", "command": ["true"], "results": ["a"], "requires": old},
-    ):
-        team.owner.call("POST", JOBS, body=job)
-    outputs, files = (team.cli("ann", "jobs", "run", job).strip() for job in ("outputs", "files"))
-    assert team.cli("ann", "jobs", "run", "plain", "--wait") == "hello \n"
+    team.owner.call("POST", JOBS, body={"name": "mixed", "steps": [producer, consumer, everywhere]})
     logs = team.cli("ann", "jobs", "run", "mixed", "--wait").splitlines()
     assert {"[use] got 1", "[all/old] hello all", "[all/web-1] hello all"} <= set(logs)
-    for waiting in (team.steps(outputs)[0]["runs"][0], team.run(files)):
-        assert (waiting["state"], waiting["attempt"]) == ("PENDING", 0)
-        assert "no matching executor supports" in waiting["reason"]
-    team.cli("ann", "jobs", "cancel", outputs, files)
 
 
 def test_the_clients_of_octavius_and_proctor_start_a_workflow(team: Team) -> None:

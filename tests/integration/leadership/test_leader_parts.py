@@ -13,9 +13,9 @@ from tests.support.store.backends import embedded
 from tests.support.waiting import wait_until
 
 from decube.config.load import load
-from decube.daemon.node_state import NodeState
 from decube.daemon.problems.server import find_leader_problems
 from decube.kit.tasks import cancel_and_wait
+from decube.server_state import NodeState
 from decube.store.election.election import ELECTION_KEY, Candidate
 from decube.store.election.leadership import Leadership
 from decube.store.types import Put, Txn
@@ -54,4 +54,8 @@ def test_doctor_names_a_leader_without_jobs(tmp_path: Path) -> None:
             server = NodeProcess(tmp_path / name, DECUBE_JOBS_ENABLED=has_jobs, **store)
             stack.enter_context(server).ensure_started()
         doctor = ("doctor", "cluster/workloads", "--data-dir", str(tmp_path / "follower" / "data"))
-        wait_until(lambda: "jobs.enabled=false" in InnerCli({})(*doctor).stdout, "it is reported")
+        cli = InnerCli(reason="it asks through the socket of the follower")
+        wait_until(
+            lambda: "jobs.enabled=false" in cli(*doctor).stdout,
+            "it is reported",
+        )

@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 
 COUNT = RangeRequest(range=KeyRange(b"\0", b"\0"), count_only=True)
 
+decube = Cli(reason="`migrate` uses only etcd ports, which take no login")
+
 
 @pytest.fixture
 async def target() -> AsyncIterator[str]:
@@ -68,12 +70,12 @@ async def test_an_operator_presses_enter(
     source, target = fresh_etcd(), fresh_decube()
     await fill(source, 300)
     sides = ("--from", source, "--to", target)
-    code, shown = Cli().on_a_terminal("migrate", *sides, typed="\x03", after="Press Enter")
+    code, shown = decube.on_a_terminal("migrate", *sides, typed="\x03", after="Press Enter")
     assert code == 130
     assert "clients continue to use the source" in shown
     assert f"{source} (etcd 3.7.1) has 300 keys" in shown
     assert f"{target} (DeCube " in shown
-    code, shown = Cli().on_a_terminal("migrate", *sides, typed="\n", after="Press Enter")
+    code, shown = decube.on_a_terminal("migrate", *sides, typed="\n", after="Press Enter")
     assert code == 0
     assert f"clients can use {target} now" in shown
     assert f"300 keys were equal at the switch. Move all clients and stop {source} soon" in shown
@@ -87,7 +89,7 @@ async def test_a_repeated_command_says_how_far_the_migration_is(
     await fill(source, 300)
     command = ("migrate", "--from", source, "--to", fresh_decube())
     copy, dry_run, switch, repeated = (
-        Cli()(*command, option) for option in ("--copy-only", "--dry-run", "--yes", "--yes")
+        decube(*command, option) for option in ("--copy-only", "--dry-run", "--yes", "--yes")
     )
     assert (copy.returncode, switch.returncode, repeated.returncode) == (0, 0, 5)
     assert "has a copy from an earlier start" in dry_run.stdout
@@ -104,13 +106,13 @@ def closed() -> Iterator[str]:
 
 
 def test_a_script_must_confirm_the_switch(closed: str) -> None:
-    done = Cli()("migrate", "--from", closed, "--to", closed)
+    done = decube("migrate", "--from", closed, "--to", closed)
     assert done.returncode == 2
     assert "--yes is required to switch without a terminal" in done.stderr
 
 
 def test_an_unreachable_source_is_named(closed: str) -> None:
-    done = Cli()("migrate", "--from", closed, "--to", closed, "--dry-run")
+    done = decube("migrate", "--from", closed, "--to", closed, "--dry-run")
     assert done.returncode == 7
     assert "is --from the address of an etcd" in done.stderr
 
@@ -130,7 +132,7 @@ async def test_the_revision_of_a_restored_store_gets_a_warning(target: str, tmp_
         assert "--without-revision" in message
         command = ("migrate", "--from", source, "--to", target, "--copy-only")
         code, shown = await asyncio.to_thread(
-            Cli().on_a_terminal, *command, typed="\x03", after="start nevertheless"
+            decube.on_a_terminal, *command, typed="\x03", after="start nevertheless"
         )
         assert (code, await contents(target)) == (130, {}), shown
         async with (

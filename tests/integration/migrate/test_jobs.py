@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING
 import httpx
 import pytest
 from tests.support.access.certificates import TestCa
-from tests.support.cli import Cli
 from tests.support.etcd.migration import ALL_KEYS, EVERYTHING, Stages, contents, migrate
 from tests.support.node import NodeProcess
 from tests.support.store.backends import embedded, remote, serving
+from tests.support.users import logged_in, turn_on_access_control
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.access.state import write_state
-from decube.client.local_token import local_token, with_local_token
+from decube.client.local_token import local_token
 from decube.client.rest import RestClient
 from decube.client.routes import PROBLEMS
 from decube.config.settings import Settings
@@ -129,10 +129,10 @@ async def test_a_paused_leader_launches_no_schedule(node: NodeProcess) -> None:
     await create_overdue_schedule(store)
     await store.close()
     node.ensure_started()
-    decube = Cli({"DECUBE_ADDRESS": node.rest_address, "HOME": str(node.directory)})
-    runs = decube("jobs", "runs", "-o", "name")
+    client = RestClient(node.rest_address, WAIT_S_MAX)
+    client.token = turn_on_access_control(node)
+    runs = logged_in(node, "view")("jobs", "runs", "-o", "name")
     assert (runs.returncode, runs.stdout) == (0, "")
-    client = with_local_token(RestClient(node.rest_address, WAIT_S_MAX))
     problems = client.call("GET", PROBLEMS)["problems"]
     assert ("JobsPaused", "runs") in {(found["reason"], found["source"]) for found in problems}
 

@@ -1,15 +1,17 @@
-"""A server with the orchestrator, and a command line that calls it."""
+"""A server with the orchestrator, and a user who has logged in to it."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import InnerCli
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.users import logged_in, role_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+
+    from tests.support.cli import InnerCli
 
 
 @pytest.fixture(scope="module")
@@ -21,6 +23,6 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
 
 
 @pytest.fixture
-def cli(server: Orchestrator) -> InnerCli:
-    """Return a command line that calls the module's server."""
-    return InnerCli({"DECUBE_ADDRESS": server.rest_address})
+def cli(server: Orchestrator, request: pytest.FixtureRequest) -> InnerCli:
+    """Return a user of the module's server, with the role `edit` or that of the mark `role`."""
+    return logged_in(server, role_of(request))

@@ -6,9 +6,9 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.cli import InnerCli
 from tests.support.nodes.agent import Cluster
 from tests.support.nodes.traefik import TRAEFIK_IMAGE
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 
 from decube.kube.kinds import INGRESS_CLASSES, SERVICES
@@ -31,7 +31,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 @pytest.fixture
 def cli(server: Cluster) -> Iterator[Cli]:
-    cli = InnerCli({"KUBECONFIG": str(server.kubeconfig), "DECUBE_ADDRESS": server.rest_address})
+    cli = logged_in(server, "cluster-admin")
     yield cli
     cli("addons", "disable", "ingress")
     server.objects.delete(INGRESS_CLASSES, *server.objects.list(INGRESS_CLASSES))
@@ -79,6 +79,78 @@ def test_another_image_stays_until_it_is_replaced(cli: Cli) -> None:
         assert status(cli)["image"] == expected
 
 
+def traefik_of(cli: Cli) -> dict[str, Any]:
+    shown = cli("get", "daemonset", "traefik", "-n", "kube-system", "-o", "json").stdout
+    return dict(json.loads(shown)["spec"]["template"]["spec"]["containers"][0])
+
+
+def test_options_stay_until_they_are_replaced(cli: Cli) -> None:
+    def arguments_after(*options: str) -> str:
+        cli.succeed("addons", "enable", "ingress", "--no-wait", *options)
+        return " ".join(traefik_of(cli)["args"])
+
+    arguments_after("--trusted-proxy=10.1.0.0/24,192.0.2.7", "--argument=--log.level=DEBUG")
+    kept = arguments_after("--upload-timeout=2m")
+    assert kept.count("forwardedheaders.trustedips=10.1.0.0/24,192.0.2.7/32") == 2
+    assert (kept.count("readtimeout="), kept.count("readtimeout=120s")) == (2, 2)
+    assert ("level=DEBUG" in kept, "level=INFO" in kept) == (True, False)
+    rejected = cli("addons", "enable", "ingress", "--trusted-proxy=0.0.0.0/0")
+    assert "every client could claim any address" in rejected.stderr
+    reset = arguments_after("--no-trusted-proxy", "--no-argument")
+    assert ("trustedips" in reset, "level=INFO" in reset, "=120s" in reset) == (False, True, True)
+
+
+def test_the_leader_upgrades_an_earlier_add_on_and_keeps_its_changes(
+    cli: Cli, tmp_path: Path
+) -> None:
+    """Traefik stayed at the version of the day on which it was enabled."""
+    earlier = "docker.io/library/traefik:v3.6.12"
+    listed = json.loads(cli("addons", "enable", "ingress", "--dry-run", "-o", "json").stdout)
+    for obj in listed["items"]:
+        obj["metadata"].get("annotations", {}).pop("decube.io/addon-version", None)
+    container = listed["items"][-1]["spec"]["template"]["spec"]["containers"][0]
+    container["args"] = [a for a in container["args"] if "readtimeout" not in a] + ["--accesslog"]
+    container["image"] = earlier
+    listed["items"].reverse()  # The controller starts with the binding.
+    (file := tmp_path / "earlier.json").write_text(json.dumps(listed))
+    cli.succeed("apply", "-f", str(file))
+    wait_until(lambda: traefik_of(cli)["image"] == TRAEFIK_IMAGE, "it is upgraded")
+    arguments = " ".join(traefik_of(cli)["args"])
+    assert ("--accesslog" in arguments, arguments.count("readtimeout=1h")) == (True, 2)
+
+    cli.succeed("addons", "enable", "ingress", "--no-wait", f"--image={earlier}")
+    wait_until(
+        lambda: "v3.6.12," in cli("doctor", "cluster/workloads").stdout.replace("\n", " "),
+        "it is reported",
+    )
+
+
+def test_traefik_is_not_upgraded_beyond_its_gateway_api(tmp_path: Path) -> None:
+    """The new one waited for kinds that the earlier CRDs lack, and served no HTTPRoute."""
+    earlier, prefix = "docker.io/library/traefik:v3.6.12", "gateway.networking.k8s.io"
+    with Cluster(tmp_path) as own:  # The deletion of its CRDs would reach into the next test.
+        own.ensure_started()
+        cli = logged_in(own, "cluster-admin")
+        listed = json.loads(cli("addons", "enable", "gateway", "--dry-run", "-o", "json").stdout)
+        for obj in listed["items"]:
+            annotations = obj["metadata"].get("annotations", {})
+            annotations.pop("decube.io/addon-version", None)
+            if obj["metadata"]["name"] == f"tcproutes.{prefix}":
+                annotations[f"{prefix}/channel"] = "experimental"
+                annotations[f"{prefix}/bundle-version"] = "v1.4.1"
+        listed["items"][-1]["spec"]["template"]["spec"]["containers"][0]["image"] = earlier
+        items = [obj for obj in listed["items"] if obj["kind"] != "GatewayClass"]
+        listed["items"] = sorted(items, key=lambda obj: obj["kind"] == "ClusterRoleBinding")
+        (file := tmp_path / "earlier.json").write_text(json.dumps(listed))
+        cli.succeed("apply", "-f", str(file))
+        events = ("get", "events", "-A", "-o", "json")
+        wait_until(lambda: "newer version of tcproutes" in cli(*events).stdout, "it is told", 120)
+        enable = ("addons", "enable", "ingress", "--no-wait")
+        assert "newer version of tcproutes" in cli(*enable).stderr
+        cli.succeed(*enable, f"--image={earlier}")
+        assert traefik_of(cli)["image"] == earlier
+
+
 def test_objects_of_others_are_neither_replaced_nor_deleted(cli: Cli, server: Cluster) -> None:
     create_class(server, "traefik")
     assert "traefik exists, and does not have" in cli("addons", "enable", "ingress").stderr
@@ -109,7 +181,7 @@ def test_the_gateway_provider_stays_until_its_add_on_is_disabled(cli: Cli) -> No
     assert cli("addons", "enable", "ingress", "--no-wait").returncode == 0
     assert serves_gateways()
     assert "gateway needs ingress" in cli("addons", "disable", "ingress").stderr
-    assert cli("addons", "disable", "gateway").stdout.count("deleted") == 9
+    assert cli("addons", "disable", "gateway").stdout.count("deleted") == 13
     assert not serves_gateways()
     assert status(cli)["image"] == "own:1"
 

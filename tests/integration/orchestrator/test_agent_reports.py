@@ -88,13 +88,14 @@ async def test_reports_are_compressed_in_a_large_cluster(
 ) -> None:
     name = f"node-{spread_s}"
     await api.create(NODES, "", {"metadata": {"name": name}})
+    await api.call("GET", NODES.path(""))  # A list waits for the watch cache.
     stream = api.multiplexer = WatchStream(api, name)
     stream._spread_s = spread_s
     usage = {"name": name, "windowSeconds": 10, "cpuNanoCores": 10**9, "memoryBytes": 1}
     sample = {"node": name, "minute": int(CLOCK.unix_s() // 60) - 2, "usage": {"cpu": 3}}
     await api.post_report(NODE_REPORTS.path(), json.dumps({"nodes": [usage]}).encode())
     await api.post_report(USAGE_PATH, json.dumps({"samples": [sample]}).encode())
-    assert [request.headers for request in api.sent[1:]] == [headers, headers]
+    assert [request.headers for request in api.sent[2:]] == [headers, headers]
 
     history = await api.call("GET", f"{USAGE_PATH}{NODES.path('', name)}?range=1h")
     assert 3 in history["series"]["cpu"]

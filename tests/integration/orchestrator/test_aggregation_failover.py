@@ -91,9 +91,11 @@ def decube(server: Orchestrator, *arguments: str, token: str = "") -> str:
     environment = {
         "DECUBE_ADDRESS": server.rest_address,
         "DECUBE_NODE_DATA_DIR": str(server.directory / "data"),
+        "XDG_CONFIG_HOME": str(server.directory / "config"),
         **({"DECUBE_TOKEN": token} if token else {}),
     }
-    done = InnerCli(environment)(*arguments)
+    reason = "the owner rotates the cluster secret, and restores from the servers' files"
+    done = InnerCli(environment, reason=reason)(*arguments)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout.strip()
 

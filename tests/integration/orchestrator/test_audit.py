@@ -86,7 +86,8 @@ def ours(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Audited]:
     directory = tmp_path_factory.mktemp("audited")
     with Orchestrator(directory, DECUBE_ACCESS_AUDIT_LEVEL="request-response") as server:
         server.ensure_started()
-        cli = Cli({"DECUBE_ADDRESS": server.rest_address, "HOME": str(directory)})
+        environment = {"DECUBE_ADDRESS": server.rest_address, "HOME": str(directory)}
+        cli = Cli(environment, reason="only the owner can turn access control on")
         assert cli("access", "init", "--user", "admin", "--yes").returncode == 0
         assert cli("access", "grant", "cluster-admin", "--user", "admin").returncode == 0
         token = cli("access", "tokens", "create", "admin").stdout.strip()

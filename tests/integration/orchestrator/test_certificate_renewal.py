@@ -13,11 +13,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 import yaml
-from tests.support.cli import Cli, InnerCli
+from tests.support.cli import Cli
 from tests.support.network.loopback_only import LoopbackOnly
 from tests.support.network.shell import shell
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.tools import require
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 
 from decube.agent.bootstrap import join_cluster, set_kubeconfig_server_address
@@ -148,7 +149,8 @@ def test_the_api_can_listen_on_all_interfaces(server: Orchestrator) -> None:
         assert has_name(server, name), name
     create = ("nodes", "token", "create", "--kubeconfig", str(server.kubeconfig))
     expected = f"--server {server.kubernetes_address} "
-    wait_until(lambda: expected in Cli({})(*create).stdout, "the command has the address")
+    cli = Cli(reason="the subject is the server's own kubeconfig")
+    wait_until(lambda: expected in cli(*create).stdout, "the command has the address")
 
 
 def test_a_join_command_has_the_address_right_after_a_start(
@@ -157,7 +159,7 @@ def test_a_join_command_has_the_address_right_after_a_start(
     """It had 127.0.0.1 until a controller had created the endpoints of the API."""
     missing = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/missing"
     monkeypatch.setattr("decube.cli.agent.nodes._API_ENDPOINT_SLICE_PATH", missing)
-    done = InnerCli({"DECUBE_ADDRESS": server.rest_address})("nodes", "token", "create")
+    done = logged_in(server, "cluster-admin")("nodes", "token", "create")
     assert f"--server {server.kubernetes_address} " in done.stdout, done.stderr
 
 

@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Any
 
 import httpx2
 import pytest
-from tests.support.cli import InnerCli
 from tests.support.node import QuickEtcd
 from tests.support.orchestrator.charts import HOOK, chart_archive, chart_repository
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.tools import require
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -30,9 +30,7 @@ class Charts:
 
     def __init__(self, server: Orchestrator) -> None:
         self.server = server
-        self.cli = InnerCli(
-            {"KUBECONFIG": str(server.kubeconfig), "DECUBE_ADDRESS": server.rest_address}
-        )
+        self.cli = logged_in(server, "cluster-admin")
 
     def apply(self, *objects: dict[str, Any]) -> str:
         file = self.server.directory / "objects.yaml"
@@ -232,6 +230,19 @@ def test_a_release_that_a_crash_left_pending_recovers(charts: Charts) -> None:
     interrupted = charts.get("secret", "sh.helm.release.v1.slow.v1")
     assert interrupted["metadata"]["labels"]["status"] != "pending-install"
     assert charts.get("helmchart", "first")["status"]["revision"] == 1, "nothing else ran again"
+
+
+@pytest.mark.slow  # two more runs of Helm
+def test_the_driver_and_the_method_of_k3s_apply(charts: Charts) -> None:
+    """A chart with either field was rejected."""
+    charts.apply(chart("mapped", driver="configmap", serverSide="false", forceConflicts=True))
+    assert "greeter-1.0.0" in charts.wait_for("mapped", "deployed as revision 1")
+    assert charts.get("configmap", "sh.helm.release.v1.mapped.v1")
+    patch = ("patch", "helmchart", "mapped", "-n=kube-system", "--type=merge", "-p")
+    changed = charts.server.kubectl(*patch, '{"spec": {"driver": "secret"}}', is_ok=False)
+    assert "driver cannot change" in changed
+    charts.server.kubectl("delete", "helmchart", "mapped", "-n=kube-system")
+    assert not charts.get("configmap", "mapped")
 
 
 def test_a_key_of_set_names_no_file(charts: Charts, tmp_path: Path) -> None:

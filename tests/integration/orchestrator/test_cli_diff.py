@@ -86,6 +86,7 @@ def test_new_owners_and_another_order_of_fields_are_no_change(
     assert cli("apply", "-f", "-", typed=SERVICE).stdout == "service/web unchanged\n"
 
 
+@pytest.mark.role("cluster-admin")
 def test_a_dry_run_accepts_objects_that_follow_their_namespace(cli: InnerCli) -> None:
     inner = secret("inner", "new", password="hunter2")  # noqa: S106 - an example
     text = f"{{apiVersion: v1, kind: Namespace, metadata: {{name: new}}}}\n---\n{inner}"

@@ -94,6 +94,7 @@ def test_objects_are_applied_and_changed(cli: InnerCli) -> None:
     assert (container["image"], container["args"]) == ("web:2", ["-p", "22:22"])
 
 
+@pytest.mark.role("cluster-admin")
 def test_a_custom_resource_may_follow_its_definition(cli: InnerCli) -> None:
     """The unknown kind rejected the whole file, so that a second attempt failed, too."""
     rejected = cli("apply", "-f", "-", typed=WIDGETS.replace("storage: true", "storage: false"))
@@ -105,6 +106,7 @@ def test_a_custom_resource_may_follow_its_definition(cli: InnerCli) -> None:
     assert cli("delete", "-f", "-", "--ignore-not-found", "--yes", typed=WIDGETS).returncode == 0
 
 
+@pytest.mark.role("cluster-admin")
 def test_an_object_is_gone_when_its_kind_is(server: Orchestrator, cli: InnerCli) -> None:
     """The wait for it failed, because the server no longer knew its resource."""
     manifests = WIDGETS + "---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: last}}"
@@ -139,6 +141,7 @@ def test_objects_are_shown_and_deleted(cli: InnerCli) -> None:
     assert cli("delete", "deploy/web", "--ignore-not-found").returncode == 0
 
 
+@pytest.mark.role("cluster-admin")
 def test_a_namespace_can_be_written_before_or_after_the_command(cli: InnerCli) -> None:
     space = "{apiVersion: v1, kind: Namespace, metadata: {name: team}}"
     assert cli("apply", "-f", "-", typed=space).returncode == 0
@@ -319,6 +322,7 @@ def test_changes_are_printed_while_they_happen(cli: InnerCli) -> None:
         assert watching.stdout.readline() == "configmap/watched\n"
 
 
+@pytest.mark.role("cluster-admin")
 def test_types_and_names_are_completed(cli: InnerCli) -> None:
     for words, found in (
         (("get", "statef"), "statefulsets"),
@@ -347,6 +351,7 @@ def apply_thing(cli: InnerCli, name: str, fields: str) -> None:
         ("{observedGeneration: a1, conditions: [{type: Ready, status: 'True'}]}", True),
     ],
 )
+@pytest.mark.role("cluster-admin")
 def test_a_condition_counts_if_it_is_readable_and_current(
     cli: InnerCli, status: str, *, is_met: bool
 ) -> None:
@@ -360,6 +365,7 @@ def test_a_condition_counts_if_it_is_readable_and_current(
     )
 
 
+@pytest.mark.role("cluster-admin")
 def test_a_custom_resource_selects_only_its_own_pods(cli: InnerCli) -> None:
     """A plain map of labels selected all pods, so that `exec` ran in a foreign one."""
     assert cli("run", "foreign").returncode == 0
@@ -373,12 +379,14 @@ def test_a_custom_resource_selects_only_its_own_pods(cli: InnerCli) -> None:
     assert cli("delete", "pod/foreign", "--no-wait").returncode == 0
 
 
+@pytest.mark.role("cluster-admin")
 def test_a_cluster_scoped_resource_is_scaled(cli: InnerCli) -> None:
     """The request had a namespace."""
     apply_thing(cli, "sized", "spec: {size: 1}")
     assert cli("scale", "thing/sized", "--replicas", "2").stdout.endswith("/sized scaled\n")
 
 
+@pytest.mark.role("cluster-admin")
 def test_a_name_can_have_the_symbols_of_selectors(cli: InnerCli) -> None:
     """The names of roles can. `describe`, `events`, `wait` and `get -w` sent invalid selectors."""
     name = r"cn=a,ou=b\c"
@@ -390,6 +398,7 @@ def test_a_name_can_have_the_symbols_of_selectors(cli: InnerCli) -> None:
         assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.role("cluster-admin")
 def test_a_description_has_the_true_values(cli: InnerCli) -> None:
     """It counted base64's padding, dropped `false` and 0, and let a field replace the name."""
     apply_thing(cli, "described", "name: other, enabled: false, size: 0, spec: {}")
@@ -401,6 +410,7 @@ def test_a_description_has_the_true_values(cli: InnerCli) -> None:
     assert "  a: 1 bytes" in cli("describe", "secret/short").stdout.splitlines()
 
 
+@pytest.mark.role("cluster-admin")
 def test_a_missing_permission_hides_nothing_else(
     server: Orchestrator, cli: InnerCli, tmp_path: Path
 ) -> None:

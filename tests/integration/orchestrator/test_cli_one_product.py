@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.cli import InnerCli
+from tests.support.users import as_owner, laptop_beside, turn_on_access_control
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -22,6 +23,14 @@ env_vars: {args: [{name: to, default: 1.10}]}
 """
 
 
+@pytest.fixture(scope="module")
+def server(server: Orchestrator) -> Orchestrator:
+    """Turn access control on, without which only the owner can use jobs."""
+    turn_on_access_control(server)
+    return server
+
+
+@pytest.mark.role("admin")
 def test_jobs_and_manifests_of_a_directory_are_applied_compared_and_deleted(
     cli: InnerCli, tmp_path: Path
 ) -> None:
@@ -51,6 +60,7 @@ def test_jobs_and_manifests_of_a_directory_are_applied_compared_and_deleted(
 
 
 @pytest.mark.parametrize("options", [[], ["--dry-run"]])
+@pytest.mark.role("admin")
 def test_an_invalid_job_is_named_and_stops_no_other(cli: InnerCli, options: list[str]) -> None:
     jobs = "- {name: bad, command: [a], priority: 999}\n- {name: good, command: [a]}\n"
     done = cli("apply", "-f", "-", "-o", "name", *options, typed=jobs)
@@ -66,6 +76,7 @@ def test_a_manifest_without_its_kind_is_not_taken_for_a_job(cli: InnerCli) -> No
     assert cli("jobs", "describe", "backup").returncode == 3
 
 
+@pytest.mark.role("cluster-admin")
 def test_status_shows_the_state_of_each_part(cli: InnerCli) -> None:
     node = "apiVersion: v1\nkind: Node\nmetadata: {name: silent}\n"
     assert cli("apply", "-f", "-", typed=node).returncode == 0
@@ -77,11 +88,12 @@ def test_status_shows_the_state_of_each_part(cli: InnerCli) -> None:
     assert rows["store"] == "embedded, engine disk"
     assert rows["nodes"] == "0 of 1 ready; not ready: silent"
     assert (rows["executors"], rows["TLS"]) == ("none", "off")
-    assert rows["access control"] == "off, guarded mode"
+    assert rows["access control"] == "on"
     assert " ago, " in rows["last snapshot"]
     assert cli("delete", "node/silent").returncode == 0
 
 
+@pytest.mark.role("cluster-admin")
 def test_a_degraded_node_is_named_with_its_problem(cli: InnerCli) -> None:
     node = """{apiVersion: v1, kind: Node, metadata: {name: walled}, status: {conditions: [
         {type: NetworkDegraded, status: "True"}, {type: DNSDegraded, status: "False"},
@@ -93,9 +105,9 @@ def test_a_degraded_node_is_named_with_its_problem(cli: InnerCli) -> None:
     assert cli("delete", "node/walled").returncode == 0
 
 
+@pytest.mark.role("view")
 def test_status_works_for_a_user_who_may_not_see_all_parts(cli: InnerCli) -> None:
-    token = cli("access", "tokens", "create", "eve").stdout.strip()
-    done = InnerCli({**cli.environment, "DECUBE_TOKEN": token})("status", "-o", "json")
+    done = cli("status", "-o", "json")
     assert done.returncode == 0
     parts = json.loads(done.stdout)["parts"]
     assert "no permission" in parts["nodes"]["error"]
@@ -114,21 +126,23 @@ def test_status_works_for_a_user_who_may_not_see_all_parts(cli: InnerCli) -> Non
         ("delete job web", 3, "jobs list"),
         ("get runs", 3, "jobs runs"),
         ("jobs run nginx", 3, "run IMAGE"),
-        ("run backup --wait", 0, "jobs run NAME"),
+        ("run backup --wait", 2, "jobs run NAME"),
         ("jobs run nginx --replicas 2", 2, "run IMAGE"),
         ("jobs logs web", 2, "logs POD"),
         ("logs 1851234567890123456", 3, "jobs logs RUN"),
         ("leases list", 0, "kv lease list"),
         ("leases get leader", 3, "get leases -A"),
         ("get leases", 0, "leases list"),
-        ("nodes list", 0, "nodes token create"),
+        pytest.param(
+            "nodes list", 0, "nodes token create", marks=pytest.mark.role("cluster-admin")
+        ),
     ],
 )
 def test_a_word_with_another_meaning_points_to_it(
     cli: InnerCli, command: str, code: int, pointer: str
 ) -> None:
     done = cli(*command.split())
-    assert done.returncode == code
+    assert done.returncode == code, done.stderr
     assert f"`decube {pointer}`" in done.stderr
     assert "decube" not in done.stdout
 
@@ -138,7 +152,7 @@ def test_a_word_with_another_meaning_points_to_it(
     [
         ("shop --image web:1", {"name": "shop", "image": "web:1"}),
         ("first sh -c date", {"name": "first", "args": ["sh", "-c", "date"]}),
-        ("third -v --name=old", {"name": "old", "image": "third", "args": ["-v"]}),
+        ("third --name=old -- -v", {"name": "old", "image": "third", "args": ["-v"]}),
         ("second -- --wait", {"name": "second", "args": ["--wait"]}),
     ],
 )
@@ -164,9 +178,10 @@ def test_run_exposes_a_deployment_or_creates_nothing(cli: InnerCli) -> None:
 
 
 def test_health_finds_the_server_of_make_up(
-    server: Orchestrator, cli: InnerCli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    server: Orchestrator, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It only looked in the default data directory."""
+    cli = InnerCli(reason="`health` is a probe on the server's machine")
     (tmp_path / ".decube").symlink_to(server.directory / "data")
     monkeypatch.chdir(tmp_path)
     assert cli("health").stdout == "healthy\n"
@@ -196,10 +211,12 @@ def test_an_empty_name_is_rejected(cli: InnerCli, typed: tuple[str, ...], reason
 
 def test_another_identity_in_kubeconfig_is_named(server: Orchestrator, tmp_path: Path) -> None:
     """`whoami` and `can-i` described the login, while `decube get` acted as the administrator."""
-    variables = {"DECUBE_ADDRESS": server.rest_address, "XDG_CONFIG_HOME": str(tmp_path)}
-    cli = InnerCli({**variables, "KUBECONFIG": str(shutil.copy(server.kubeconfig, tmp_path))})
-    ada, bob = (cli("access", "tokens", "create", user).stdout for user in ("ada", "bob"))
-    assert cli("whoami").stderr == ""
+    owner = as_owner(server, reason="KUBECONFIG names the same identity only for the owner")
+    ada, bob = (owner.succeed("access", "tokens", "create", user) for user in ("ada", "bob"))
+    kubeconfig = str(shutil.copy(server.kubeconfig, tmp_path))
+    assert owner.with_variables(KUBECONFIG=kubeconfig)("whoami").stderr == ""
+    laptop = laptop_beside(server, tmp_path).with_variables(DECUBE_ADDRESS=server.rest_address)
+    cli = laptop.with_variables(KUBECONFIG=kubeconfig)
     for typed in ("login", "whoami", "access can-i get pods"):
         done = cli(*typed.split(), typed=ada)
         assert f"you are decube-admin at https://{server.kubernetes_address}" in done.stderr
@@ -209,9 +226,10 @@ def test_another_identity_in_kubeconfig_is_named(server: Orchestrator, tmp_path:
     warnings = cli("login", typed=bob).stderr
     assert "replaces the saved token of ada" in warnings
     assert "KUBECONFIG names no file" in warnings
-    assert "DECUBE_TOKEN" in InnerCli({**variables, "DECUBE_TOKEN": ada})("login", typed=bob).stderr
+    assert "DECUBE_TOKEN" in laptop.with_variables(DECUBE_TOKEN=ada)("login", typed=bob).stderr
 
 
+@pytest.mark.role("cluster-admin")
 def test_both_apis_can_change_and_delete_one_binding(cli: InnerCli, server: Orchestrator) -> None:
     """After `revoke`, `apply` found an unknown field; after `delete`, it was unreadable."""
     binding = {
@@ -237,6 +255,7 @@ def test_both_apis_can_change_and_delete_one_binding(cli: InnerCli, server: Orch
     assert cli("get", "clusterrolebinding/shared").returncode == 3
 
 
+@pytest.mark.role("cluster-admin")
 def test_can_i_agrees_with_the_authorization_of_requests(cli: InnerCli) -> None:
     """It left out the groups of service accounts, and applied `-n` to snapshots."""
     cli("access", "grant", "admin", "--group", "system:serviceaccounts:shop", "-n", "default")
@@ -246,23 +265,23 @@ def test_can_i_agrees_with_the_authorization_of_requests(cli: InnerCli) -> None:
 
 
 @pytest.mark.parametrize("write", ["replace", "apply", "apply --server-side --force-conflicts"])
-def test_a_binding_of_the_rest_api_has_its_update_timestamp(
+@pytest.mark.role("cluster-admin")
+def test_a_binding_of_the_rest_api_can_be_written_back(
     server: Orchestrator, cli: InnerCli, write: str
 ) -> None:
-    """Scripts read the field, and strict validation rejected what the API itself had sent."""
+    """Strict validation rejected the `updateTimestamp` that the API itself had sent."""
     user = f"user-{len(write)}"
     assert cli("access", "grant", "view", "--user", user, "-n", "default").returncode == 0
     listed = json.loads(server.kubectl("get", "rolebindings", "-o", "json"))["items"]
     (binding,) = (item for item in listed if user in str(item["subjects"]))
-    name, updated = binding["metadata"]["name"], binding["metadata"]["updateTimestamp"]
-    assert updated in server.kubectl(
-        "get", "rolebinding", name, "-o", "jsonpath={.metadata.updateTimestamp}"
-    )
+    name = binding["metadata"]["name"]
+    assert "updateTimestamp" not in binding["metadata"]
     binding["metadata"]["labels"] = {"by": user}
     server.kubectl(*write.split(), "--validate=strict", "-f", "-", given=json.dumps(binding))
     assert name in server.kubectl("get", "rolebindings", "-l", f"by={user}")
 
 
+@pytest.mark.role("cluster-admin")
 def test_the_update_timestamp_of_a_role_is_no_difference(
     server: Orchestrator, cli: InnerCli
 ) -> None:

@@ -7,7 +7,6 @@ import shlex
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import InnerCli
 from tests.support.manual.guide import shows
 from tests.support.manual.pages import GUIDES, read_blocks
 from tests.support.orchestrator.teams import Json, Teams, pod_spec, workload_spec
@@ -180,6 +179,6 @@ def test_any_number_of_replicas_ends_at_the_quota(teams: Teams, kind: ResourceKi
 def test_only_an_administrator_changes_a_team_through_a_login(teams: Teams) -> None:
     member = teams.add("modest")
     for user, code in ((member, 11), (teams.root, 0)):
-        cli = InnerCli({**teams.cli.environment, "DECUBE_TOKEN": user.token})
+        cli = teams.cli.with_variables(DECUBE_TOKEN=user.token)
         assert cli("teams", "apply", "modest", "--pods", "99").returncode == code
         assert (listed(teams, "modest")["hard"]["pods"] == "99") is (code == 0)

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import InnerCli
+from tests.support.users import logged_in
 
 from decube.client.kubernetes.client import KubernetesClient
 from decube.kit.errors import Compacted, Denied
@@ -15,6 +15,7 @@ from decube.kit.errors import Compacted, Denied
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
+    from tests.support.cli import InnerCli
     from tests.support.orchestrator.server import Orchestrator
 
 
@@ -32,9 +33,7 @@ def test_watches_continue_after_a_restart(server: Orchestrator, cli: InnerCli, e
     """They ended with `cannot reach`."""
     apply_map(cli, f"{end}-first")
     apply_map(cli, end, metadata=f"labels: {{test: {end}}}")
-    token = cli("access", "tokens", "create", end).stdout.strip()
-    assert cli("access", "grant", "view", "--user", end).returncode == 0
-    user = InnerCli({**cli.environment, "DECUBE_TOKEN": token})  # through the REST port
+    user = logged_in(server, "view", user=end)
     awaited = (f"cm/{end}-first", f"cm/{end}", "--for", "jsonpath={.data.a}=one", "--timeout=50s")
     with ExitStack() as stack:
         watches = [
@@ -65,6 +64,7 @@ def test_watches_continue_after_a_restart(server: Orchestrator, cli: InnerCli, e
 
 
 @pytest.mark.parametrize("output", ["table", "json"])
+@pytest.mark.role("cluster-admin")
 def test_a_watch_without_history_prints_the_differences(
     cli: InnerCli, monkeypatch: pytest.MonkeyPatch, output: str
 ) -> None:
@@ -108,6 +108,7 @@ def test_a_watch_without_history_prints_the_differences(
         ("cm/seen --for delete", "it waits for the finalizers example.com/a"),
     ],
 )
+@pytest.mark.role("cluster-admin")
 def test_a_timeout_says_what_was_seen(cli: InnerCli, awaited: str, seen: str) -> None:
     """It only named the awaited state."""
     text = "---\n{apiVersion: v1, kind: Secret, metadata: {name: seen}, stringData: {a: b}}"

@@ -124,7 +124,7 @@ def fill(server: Orchestrator) -> None:
 
 def free_space(address: str) -> None:
     """Do what the manual says after the deletions on an external etcd."""
-    cli = Cli({"DECUBE_ENDPOINTS": address})
+    cli = Cli({"DECUBE_ENDPOINTS": address}, reason="an external etcd takes no login")
     assert cli("kv", "compact", "--physical").returncode == 0
     subprocess.run([require("etcdctl"), f"--endpoints={address}", "defrag"], check=True, timeout=60)
     assert cli("kv", "alarm", "disarm").returncode == 0

@@ -7,7 +7,6 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import InnerCli
 from tests.support.node import QuickEtcd
 from tests.support.orchestrator.devices import (
     DRIVER,
@@ -19,6 +18,7 @@ from tests.support.orchestrator.devices import (
     new_template,
 )
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 
 from decube.keyring.sources import SECRET_FILE
@@ -111,9 +111,7 @@ def test_a_new_leader_continues_the_allocations_of_a_killed_one(tmp_path: Path) 
 def test_a_restored_allocation_counts_again(tmp_path: Path) -> None:
     with Orchestrator(tmp_path) as server:
         server.ensure_started()
-        decube = InnerCli(
-            {"DECUBE_ADDRESS": server.rest_address, "DECUBE_NODE_DATA_DIR": str(tmp_path / "data")}
-        )
+        decube = logged_in(server, "admin")
         add_node(server, "x", "y")
         add_pods(server, "old")
         assert settled_holders(server) == {"x": "old"}

@@ -26,7 +26,10 @@ def kv(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cli]:
     with Orchestrator(tmp_path_factory.mktemp("orchestrator")) as server:
         server.ensure_started()
         server.kubectl("wait", "--for=create", "namespace/default", "--timeout=30s")
-        yield Cli({"DECUBE_ENDPOINTS": server.etcd_address})
+        yield Cli(
+            {"DECUBE_ENDPOINTS": server.etcd_address},
+            reason="the subject is what the etcd port allows without a login",
+        )
 
 
 @pytest.mark.parametrize(

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from tests.compatibility.test_data import RELEASED, WRITTEN
 from tests.compatibility.write_data import decube
-from tests.support.cli import Cli
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.tar_files import extract_trusted
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 from tools.servers import NodeProcess
 
@@ -154,7 +154,7 @@ def test_a_node_with_a_record_is_drained(server: Orchestrator) -> None:
     decube(server, "pods", "create", "kept", "--node-name", "n1")
     server.kubectl("drain", "n1", "--force", "--timeout=20s")
     assert shown(server, "kept")["spec"]["nodeName"] == "n1"
-    own = Cli({"DECUBE_ADDRESS": server.rest_address})("drain", "n1", "--timeout", "20s")
+    own = logged_in(server, "cluster-admin")("drain", "n1", "--timeout", "20s")
     assert own.returncode == 0, own.stderr
     assert shown(server, "kept")["spec"]["nodeName"] == "n1"
 

@@ -49,7 +49,10 @@ class Server(Orchestrator):
 
     def decube(self, *arguments: str) -> str:
         """Run a command as the owner."""
-        done = Cli({"DECUBE_ADDRESS": self.rest_address, "HOME": str(self.directory)})(*arguments)
+        environment = {"DECUBE_ADDRESS": self.rest_address, "HOME": str(self.directory)}
+        done = Cli(environment, reason="the subject is the owner of a server in guarded mode")(
+            *arguments
+        )
         assert done.returncode == 0, done.stderr
         return done.stdout.strip()
 

@@ -5,9 +5,10 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 
-from tests.support.cli import Cli, InnerCli
+from tests.support.users import logged_in
 
 if TYPE_CHECKING:
+    from tests.support.cli import InnerCli
     from tests.support.orchestrator.server import Orchestrator
 
 PATH = "/decube/v1/history/api/v1/namespaces/default"
@@ -15,8 +16,7 @@ AS_ANN = "--as=ann"
 
 
 def decube(server: Orchestrator, *arguments: str, is_ok: bool = True) -> str:
-    environment = {"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)}
-    done = Cli(environment)(*arguments)
+    done = logged_in(server, "edit")(*arguments)
     assert (done.returncode == 0) == is_ok, done.stderr
     return done.stdout + done.stderr
 
@@ -92,7 +92,7 @@ def test_a_restore_begins_the_timeline_anew(server: Orchestrator) -> None:
     server.kubectl("create", "configmap", "restored", "--from-literal=a=1")
     decube(server, "snapshots", "create", "first")
     server.kubectl("label", "configmap", "restored", "lost=yes")
-    decube(server, "snapshots", "restore", "first", "--yes")
+    logged_in(server, "admin").succeed("snapshots", "restore", "first", "--yes")
     server.kubectl("label", "configmap", "restored", "later=yes")
     changed, oldest = entries(server, f"{PATH}/configmaps/restored")
     assert (changed["previousRevision"], oldest["type"]) == (oldest["revision"], "Oldest")

@@ -16,12 +16,13 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pytest
-from tests.support.cli import Cli, InnerCli
+from tests.support.network.http_server import responding, send
 from tests.support.network.pebble import ADDRESS, DIRECTORY, Pebble, running_pebble
 from tests.support.network.switch import Switch
 from tests.support.nodes.agent import Cluster
 from tests.support.orchestrator.https import ingress, wait_for_certificate
 from tests.support.tools import require
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 
 from decube.kit.crypto.certificates import certificate_info, read_certificates
@@ -31,6 +32,8 @@ from decube.kube.teams.policy import TEAM_LABEL, annotation_key
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
+
+    from tests.support.cli import Cli
 
 pytestmark = pytest.mark.requires("pebble", "pebble-challtestsrv", "root")
 ORDER = "Added order"
@@ -100,8 +103,8 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
             proxy = ending.enter_context(_proxy_to(server))
             threading.Thread(target=proxy.serve_forever, args=(0.05,), daemon=True).start()
             ending.callback(proxy.shutdown)
-        variables = {"KUBECONFIG": str(server.kubeconfig), "DECUBE_ADDRESS": server.rest_address}
-        yield Lab(switch, server, pebble, InnerCli(variables), switch.add().address)
+            cli = logged_in(server, "cluster-admin")
+        yield Lab(switch, server, pebble, cli, switch.add().address)
 
 
 @pytest.fixture
@@ -143,6 +146,15 @@ def test_a_certificate_is_ordered_once_and_renewed_when_the_ca_asks(lab: Lab) ->
     lab.enable()
     wait_for_certificate(server, "shop", other_than=first)
     assert lab.pebble.count(ORDER) == before + 2
+    assert lab.pebble.count("is a replacement of") == 1
+
+    records = server.kubectl("get", "secrets", "-nkube-system", "-ldecube.io/acme-order", "-oname")
+    damage = json.dumps({"stringData": {"record.json": "{"}})
+    server.kubectl("patch", "-nkube-system", *records.split(), "-p", damage)
+    lab.enable("--email", "other@shop.example")
+    assert "delete secret/" in lab.wait_for_problem("shop", "OrderRecordDamaged")
+    assert lab.pebble.count(ORDER) == before + 2
+    server.kubectl("delete", "-nkube-system", *records.split())
 
 
 def _pretend_issued_long_ago(lab: Lab) -> None:
@@ -154,6 +166,44 @@ def _pretend_issued_long_ago(lab: Lab) -> None:
         lab.server.kubectl(
             "patch", "secret", "-nkube-system", secret["metadata"]["name"], "-p", patch
         )
+
+
+@pytest.mark.slow
+def test_a_wildcard_is_proven_in_dns_and_its_records_are_removed(lab: Lab, tmp_path: Path) -> None:
+    records: dict[str, dict[str, Any]] = {}
+
+    def powerdns(request: BaseHTTPRequestHandler) -> None:
+        body = request.rfile.read(int(request.headers["content-length"] or 0))
+        if request.headers["X-API-Key"] != "right-key":
+            return send(request, b"{}", 401)
+        for change in json.loads(body)["rrsets"] if request.command == "PATCH" else ():
+            is_deleted = change["changetype"] == "DELETE"
+            records[change["name"]] = change | ({"records": []} if is_deleted else {})
+            values = [r["content"].strip('"') for r in records[change["name"]]["records"]]
+            lab.pebble.set_texts(change["name"], values)
+        return send(request, json.dumps({"kind": "Native", "rrsets": [*records.values()]}).encode())
+
+    def enable_with(key: str) -> None:
+        (file := tmp_path / "dns.txt").write_text(f"auth_token={key}\npdns_server=http://{api}\n")
+        lab.enable(
+            "--dns-provider=powerdns", "--dns-zone=zone.example", f"--dns-credentials={file}"
+        )
+
+    lab.enable()
+    lab.server.objects.apply(ingress("wild", "acme", "*.zone.example", "zone.example"))
+    assert "no DNS provider" in " ".join(
+        lab.wait_for_problem("wild", "InvalidCertificateRequest").split()
+    )
+    with responding(powerdns) as api:
+        enable_with("wrong-key")
+        cause = " ".join(lab.wait_for_problem("wild", "OrderFailed").split())
+        assert "powerdns failed: HTTP status 401" in cause
+        enable_with("right-key")
+        chain = wait_for_certificate(lab.server, "wild")
+    leaf = certificate_info(read_certificates(chain.encode())[0])
+    assert sorted(leaf.names) == ["*.zone.example", "zone.example"]
+    assert records["_acme-challenge.zone.example."]["records"] == []
+    lab.server.kubectl("delete", "secrets", "-nkube-system", "-ldecube.io/acme-order")
 
 
 def test_the_self_check_names_the_cause_and_orders_nothing(lab: Lab) -> None:
@@ -179,21 +229,18 @@ def test_deploy_asks_once_and_ends_with_a_certificate_or_the_cause(
     lab: Lab, tmp_path: Path
 ) -> None:
     server, file = lab.server, tmp_path / "compose.yaml"
-    variables = {
-        "KUBECONFIG": str(server.kubeconfig),
-        "PATH": str(require("decube-compose").parent),
-    }
-    cli, deploy = InnerCli(variables), ("deploy", "-f", str(file), "--name", "app", "--domain")
+    cli = lab.cli.with_variables(PATH=str(require("decube-compose").parent))
+    deploy = ("deploy", "-f", str(file), "--name", "app", "--domain")
     lab.cli("https", "disable")
     file.write_text("services: {web: {image: a, ports: ['80:80'], healthcheck: {test: 'true'}}}")
     first = (*deploy, "app.example", "--acme-directory", DIRECTORY, "--timeout=1s")
     assert re.search("add --enable-ingress to .* and --agree-tos to ", cli(*first).stderr)
-    _, shown = Cli(variables).on_a_terminal(*first, typed="n\n", after="[y/N]")
+    _, shown = cli.on_a_terminal(*first, typed="n\n", after="[y/N]")
     assert f"terms of service ({DIRECTORY})" in shown
     assert "ACME CA: none" in lab.cli("https", "status").stdout
 
     server.kubectl("create", "-f-", given=OTHER_CLASS)
-    _, shown = Cli(variables).on_a_terminal(*first, typed="y\n", after="[y/N]")
+    _, shown = cli.on_a_terminal(*first, typed="y\n", after="[y/N]")
     assert "web is not ready" in shown  # There is no node yet.
     assert f"ACME CA: {DIRECTORY}" in lab.cli("https", "status").stdout
 
@@ -217,9 +264,7 @@ def test_a_failed_validation_is_not_repeated_after_a_restart(lab: Lab) -> None:
     lab.pebble.add_host("firewall.example", lab.closed_address)
     lab.server.objects.apply(ingress("firewall", "acme"))
     assert "open port 80" in lab.wait_for_problem("firewall", "OrderFailed")
-    report = lab.cli(
-        "doctor", "cluster/workloads", "--data-dir", str(lab.server.directory / "data")
-    )
+    report = lab.cli("doctor", "cluster/workloads")
     assert "the CA reports connection" in " ".join(report.stdout.split())
     before = lab.pebble.count(ORDER)
     lab.server.kill()

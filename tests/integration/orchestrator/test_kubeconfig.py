@@ -9,13 +9,14 @@ from pathlib import Path
 
 from tests.support.cli import Cli, InnerCli
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.users import logged_in, turn_on_access_control
 from tools.servers import NodeProcess
 
 
 def test_the_file_is_found_and_copied(tmp_path: Path) -> None:
     with Orchestrator(tmp_path) as server:
         server.ensure_started()
-        cli = Cli({"DECUBE_ADDRESS": server.rest_address})
+        cli = Cli({"DECUBE_ADDRESS": server.rest_address}, reason="it finds the owner's file")
         assert cli("kubeconfig").stdout == f"export KUBECONFIG={server.kubeconfig}\n"
         copy = tmp_path / "new" / "config"
         assert cli("kubeconfig", "--file", str(copy), "-o", "name").stdout == f"{copy}\n"
@@ -30,7 +31,8 @@ def test_the_file_is_found_and_copied(tmp_path: Path) -> None:
 def test_a_server_without_orchestrator_is_named(tmp_path: Path) -> None:
     with NodeProcess(tmp_path) as server:
         server.ensure_started()
-        done = Cli({"DECUBE_ADDRESS": server.rest_address})("kubeconfig")
+        turn_on_access_control(server)
+        done = logged_in(server, "view")("kubeconfig")
         assert done.returncode != 0
         assert "decube up --orchestrator" in done.stderr
 
@@ -61,7 +63,7 @@ def test_every_command_works_as_the_user_who_logged_in(tmp_path: Path) -> None:
         server.kubectl(f"--kubeconfig={file}", "auth", "can-i", "list", "pods.metrics.k8s.io")
 
         listed = {"KUBECONFIG": f"{tmp_path / 'missing'}:{file}:{server.kubeconfig}"}
-        with_variable = InnerCli({**ada.environment, **listed})
+        with_variable = ada.with_variables(**listed)
         assert 'User "eve"' in with_variable("get", "secrets").stderr
         output_of(with_variable, f"get secrets --address http://{server.rest_address}")
         output_of(eve, "logout")
@@ -70,7 +72,8 @@ def test_every_command_works_as_the_user_who_logged_in(tmp_path: Path) -> None:
 
 def user_of(server: Orchestrator, name: str) -> InnerCli:
     home = str(server.directory / name)
-    return InnerCli({"DECUBE_ADDRESS": server.rest_address, "XDG_CONFIG_HOME": home})
+    environment = {"DECUBE_ADDRESS": server.rest_address, "XDG_CONFIG_HOME": home}
+    return InnerCli(environment, reason="the test itself turns access control on, and logs in")
 
 
 def output_of(cli: InnerCli, command: str) -> str:

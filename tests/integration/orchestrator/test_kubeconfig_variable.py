@@ -50,7 +50,9 @@ def other(local: Orchestrator, tmp_path_factory: pytest.TempPathFactory) -> Iter
 def shell(server: Orchestrator, kubeconfig: Path | str, **variables: str) -> InnerCli:
     home = str(server.directory / "home")
     own = {"XDG_CONFIG_HOME": home, "DECUBE_NODE_DATA_DIR": home, "KUBECONFIG": str(kubeconfig)}
-    return InnerCli(own | variables)
+    return InnerCli(
+        own | variables, reason="the subject is which server a shell without a login uses"
+    )
 
 
 def has_map(server: Orchestrator, name: str) -> bool:

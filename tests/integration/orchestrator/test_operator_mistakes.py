@@ -6,9 +6,9 @@ import json
 from contextlib import closing
 from typing import TYPE_CHECKING
 
-from tests.support.cli import InnerCli
 from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.users import executor_login, logged_in, turn_on_access_control
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ def test_the_webhook_of_an_uninstalled_addon_is_a_problem(tmp_path: Path) -> Non
     with Orchestrator(tmp_path) as server:
         server.ensure_started()
         server.kubectl("create", "-f", "-", given=_LEFTOVER_WEBHOOK)
-        found = InnerCli({})("doctor", "cluster/workloads", "--data-dir", str(tmp_path / "data"))
+        found = logged_in(server, "cluster-admin")("doctor", "cluster/workloads")
         assert "rejects all requests for the webhook a.example.org" in found.stdout
         assert "decube delete validatingwebhookconfiguration/leftover" in found.stdout
 
@@ -95,8 +95,9 @@ def test_health_reports_logs_of_runs_that_cannot_be_saved(tmp_path: Path) -> Non
         closing(ExecutorProcess(tmp_path / "executor", server.rest_address)) as executor,
     ):
         server.ensure_started()
-        executor.start()
-        decube = InnerCli({"DECUBE_ADDRESS": server.rest_address})
+        turn_on_access_control(server)
+        executor.start(*executor_login(server, executor.name))
+        decube = logged_in(server, "admin")
         job = json.dumps({"name": "a", "command": ["echo", "a"]})
         assert decube("jobs", "create", "-f", "-", typed=job).returncode == 0
         assert decube("jobs", "run", "a").returncode == 0

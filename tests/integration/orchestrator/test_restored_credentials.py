@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.cli import InnerCli
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -37,8 +38,7 @@ class Cluster:
 
     def __init__(self, server: Orchestrator) -> None:
         self.server, kubectl = server, server.kubectl
-        home = str(server.directory / "config")
-        self.decube = InnerCli({"DECUBE_ADDRESS": server.rest_address, "XDG_CONFIG_HOME": home})
+        self.decube = logged_in(server, "cluster-admin", user="ada")
         kubectl("wait", "--for=create", "namespace/default", "--timeout=60s")
         kubectl("create", "-f", "-", given=OBJECTS)
         self.tokens = {
@@ -132,12 +132,13 @@ def test_a_new_machine_takes_revocations_from_the_newest_snapshot(cluster: Clust
     server.stop()
     data.rename(old)
     restore = ("snapshots", "restore", "before", "--from", str(old), "--data-dir", str(data))
-    listed = json.loads(cluster.run(*restore, "--ignore-later", "--dry-run", "-o", "json"))
+    on_server = InnerCli(reason="it writes the data directory of a stopped server")
+    listed = json.loads(on_server.succeed(*restore, "--ignore-later", "--dry-run", "-o", "json"))
     valid = {item["name"] for item in listed["consequences"] if item["outcome"] == "valid"}
     assert valid == {"retired", "default/leaked", "default/labelled"}
-    assert [token["user"] for token in listed["tokens"]] == ["bob"]
+    assert sorted(token["user"] for token in listed["tokens"]) == ["ada", "bob"]
 
-    cluster.run(*restore)
+    on_server.succeed(*restore)
     server.ensure_started()
     cluster.check()
 
@@ -146,7 +147,7 @@ def test_restores_name_the_way_back_for_the_roles_of_a_removed_namespace(tmp_pat
     """The help advised a snapshot before a restore, and nothing said that it lacks this effect."""
     with Orchestrator(tmp_path, DECUBE_SNAPSHOT_ENABLED="false") as server:
         server.ensure_started()
-        decube = InnerCli({"DECUBE_ADDRESS": server.rest_address, "XDG_CONFIG_HOME": str(tmp_path)})
+        decube = logged_in(server, "admin")
         server.kubectl("wait", "--for=create", "namespace/default", "--timeout=60s")
         decube("snapshots", "create", "older")
         server.kubectl("create", "namespace", "team")
@@ -155,7 +156,7 @@ def test_restores_name_the_way_back_for_the_roles_of_a_removed_namespace(tmp_pat
         for snapshot in ("older", "safety"):
             assert "--revert" in decube("snapshots", "restore", snapshot, "--yes").stderr
         server.kubectl("get", "-n=team", "role/reader", is_ok=False)
-        history = ("history", "role/reader", "-n", "team", f"--kubeconfig={server.kubeconfig}")
+        history = ("history", "role/reader", "-n", "team")
         (revision,) = re.findall(r"before this: revision (\d+)", decube(*history).stdout)
         done = decube(*history, "--revert", revision, "--yes")
         assert done.returncode == 0, done.stderr

@@ -60,7 +60,8 @@ class Server(Orchestrator):
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     with Server(tmp_path_factory.mktemp("streams")) as found:
         found.ensure_started()
-        cli = Cli({"DECUBE_ADDRESS": found.rest_address, "HOME": str(found.directory)})
+        environment = {"DECUBE_ADDRESS": found.rest_address, "HOME": str(found.directory)}
+        cli = Cli(environment, reason="only the owner can turn access control on")
         assert cli("access", "init", "--user", "ada", "--yes").returncode == 0
         assert cli("access", "grant", "cluster-admin", "--user", "ada").returncode == 0
         found.admin = cli("access", "tokens", "create", "ada").stdout.strip()

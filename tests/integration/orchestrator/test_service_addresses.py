@@ -6,8 +6,8 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.cli import InnerCli
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -184,11 +184,11 @@ def test_a_stored_service_stays_writable_and_says_why_it_is_pending(tmp_path: Pa
             "the Service has an event",
         )
         assert "SyncLoadBalancerFailed" in server.kubectl("get", "events")
-        cli = InnerCli({"DECUBE_ADDRESS": server.rest_address, "XDG_CONFIG_HOME": str(tmp_path)})
+        cli = logged_in(server, "view")
         problem = "has no load balancer on the port 22: it is reserved for SSH"
         why = cli("why", "svc/git")
         assert (why.returncode, problem in why.stdout) == (7, True), why.stdout
-        assert problem in cli("doctor", "cluster", "--data-dir", str(tmp_path / "data")).stdout
+        assert problem in cli("doctor", "cluster").stdout
         patch(server, "git", {"spec": {"ports": [{"port": 80}]}}, "--type=merge")
         wait_until(lambda: cli("why", "svc/git").returncode == 0, "its old event does not count")
         server.kubectl("delete", "service", "git")

@@ -29,7 +29,7 @@ def test_it_reports_what_finds_a_place(tmp_path: Path) -> None:
     file.write_text(MANIFEST)
     environment = {"TMPDIR": str(tmp_path)}
     arguments = ("simulate", "cluster", "--count", "2", "--cpus", "2", "-f", str(file))
-    done = Cli(environment)(*arguments, "-o", "json")
+    done = Cli(environment, reason="the command runs a server of its own")(*arguments, "-o", "json")
     assert done.returncode == 0, done.stderr
     found = json.loads(done.stdout)
     assert (found["nodes"], found["pods"], found["running"]) == (2, 5, 4)

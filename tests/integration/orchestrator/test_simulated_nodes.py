@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 from tools.servers import DECUBE
 
@@ -45,6 +46,17 @@ def test_a_deployment_rolls_out_and_back(server: Orchestrator) -> None:
     assert len({pod["status"]["podIP"] for pod in running}) == 5
     server.kubectl("delete", "deployment", "web")
     server.kubectl("wait", "--for=delete", "pod", "-l", "app=web", "--timeout=50s")
+
+
+def test_a_log_with_secrets_is_only_for_their_readers(server: Orchestrator) -> None:
+    """A viewer read the unmasked log of a job on the runtime `kubernetes`."""
+    on_node = '--overrides={"spec":{"nodeName":"simulated-0"}}'
+    server.kubectl("run", "run", "--image=run", "--labels=decube.io/log-secret=run", on_node)
+    viewer, editor = (logged_in(server, role, "default") for role in ("view", "edit"))
+    arguments = ("logs", "run", "-n", "default")
+    assert 'cannot get resource "secrets"' in viewer(*arguments).stderr
+    assert "simulated node" in editor(*arguments).stderr
+    server.kubectl("delete", "pod", "run")
 
 
 def test_a_job_finishes(server: Orchestrator) -> None:

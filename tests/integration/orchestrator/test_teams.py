@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.manual.pages import GUIDES
+from tests.support.manual.pages import ROOT
 from tests.support.orchestrator.teams import (
     Json,
     Member,
@@ -43,7 +43,8 @@ def shop(teams: Teams) -> Member:
 
 
 def test_each_line_of_the_guide_has_a_test() -> None:
-    text = GUIDES["teams.md"].read_text().partition("## What a team cannot do")[2]
+    page = (ROOT / "docs/reference/access-reference.md").read_text()
+    text = page.partition("## What a team cannot do")[2]
     lines = set(re.findall(r"^\| (?!it can)(.*?) \|", text, re.MULTILINE))
     files = (Path(__file__), Path(__file__).parents[1] / "containers" / "test_teams.py")
     tests = "".join(file.read_text() for file in files)

@@ -17,6 +17,7 @@ from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import wait_until
 
 from decube.client.rest import RestClient
+from decube.client.routes import SNAPSHOTS
 from decube.kit.net.unix_sockets import OWNER_SOCKET
 from decube.orchestrator.migrations.origin import read_record
 
@@ -113,6 +114,7 @@ spec:
   {{group: gone.example.com, version: v1, groupPriorityMinimum: 100, versionPriority: 100,
    insecureSkipTLSVerify: true, service: {{namespace: default, name: gone}}}}
 """
+ON_THE_MACHINE = "the owner upgrades a server on its machine"
 PROBLEMS = {
     ("CronJob", "odd-mondays"): "DebianCronRules",
     ("Deployment", "web"): "OutdatedTemplate",
@@ -127,7 +129,7 @@ PROBLEMS = {
 def decube(server: Orchestrator, *arguments: str) -> str:
     home = str(server.directory / "home")
     environment = {"DECUBE_ADDRESS": server.rest_address, "HOME": home, "XDG_CONFIG_HOME": home}
-    done = Cli(environment)(*arguments)
+    done = Cli(environment, reason=ON_THE_MACHINE)(*arguments)
     assert done.returncode == 0, done.stderr
     return done.stdout
 
@@ -177,8 +179,8 @@ def old_server(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, str]:
         server.kubectl("apply", "-f", "-", given=OBJECTS)
         wait_until(lambda: reclaim_policy(server) == "Delete", "the volume")
         wait_until(lambda: get(server, "pods")["items"], "the pod")
-        decube(server, "snapshots", "create", "old")
-        plan = decube(server, "upgrade", "--dry-run")
+        RestClient(server.rest_address, 30).call("POST", SNAPSHOTS, body={"name": "old"})
+        plan = decube(server, "upgrade", "--dry-run", "--kubeconfig", str(server.kubeconfig))
         server.stop()
     return directory, plan
 
@@ -198,43 +200,6 @@ def test_a_dry_run_against_the_old_server_names_each_object(old_server: tuple[Pa
     assert "`kubectl annotate flowschema/jail upgrade.decube.io/inactive-`" in plan
     assert "cronjob/mondays" not in plan
     assert plan.endswith(": 10\n")  # with the ReplicaSet
-
-
-def test_todays_commands_work_with_the_old_server(server: Orchestrator, tmp_path: Path) -> None:
-    (tmp_path / "old").mkdir()
-    server.command[0] = str(extract_old_program(tmp_path / "old"))
-    server.ensure_started()
-    (manifest := tmp_path / "budget.yaml").write_text(BUDGET % ("applied", ""))
-    decube(server, "apply", "-f", str(manifest))
-    assert "applied" in decube(server, "get", "pdb")
-    assert decube(server, "kubeconfig", "-o", "name") == f"{server.kubeconfig}\n"
-    environment = {**server.client_environment(), "DECUBE_ADDRESS": server.rest_address}
-    deleted = Cli(environment)("delete", "pdb/applied")
-    assert (deleted.returncode, deleted.stderr) == (0, "")
-
-
-def test_an_upgraded_server_waits_for_the_migration_while_an_old_one_leads(
-    old_server: tuple[Path, str], tmp_path: Path
-) -> None:
-    shutil.copytree(old_server[0], tmp_path, dirs_exist_ok=True)
-    shutil.copytree(old_server[0] / "data", tmp_path / "second" / "data")
-    with QuickEtcd(tmp_path) as etcd:
-        etcd.ensure_started()
-        store = {"DECUBE_STORE_BACKEND": "etcd", "DECUBE_STORE_ENDPOINTS": etcd.etcd_address}
-        with (
-            Orchestrator(tmp_path, **store) as old,
-            Orchestrator(tmp_path / "second", **store) as upgraded,
-        ):
-            (tmp_path / "old").mkdir()
-            old.command[0] = str(extract_old_program(tmp_path / "old"))
-            old.ensure_started()
-            upgraded.ensure_started()
-            assert reclaim_policy(upgraded) == "Delete"
-            assert "gone.example.com" not in upgraded.kubectl("get", "--raw=/apis")
-            assert not is_in_jail(upgraded)
-            old.stop()
-            wait_until(lambda: problems(upgraded) == PROBLEMS, "the migration")
-            assert reclaim_policy(upgraded) == "Retain"
 
 
 def test_users_cannot_forge_marks_or_the_record(server: Orchestrator) -> None:
@@ -274,7 +239,7 @@ def test_old_objects_keep_their_effect_until_users_change_them(server: Orchestra
     assert reclaim_policy(server) == "Retain"
     assert problems(server) == PROBLEMS
     assert decube(server, "upgrade", "--dry-run").endswith(": none\n")
-    doctor = Cli({"HOME": str(server.directory)})(
+    doctor = Cli({"HOME": str(server.directory)}, reason=ON_THE_MACHINE)(
         "doctor", "cluster/workloads", f"--data-dir={server.directory / 'data'}"
     )
     assert "clusterrolebinding/nodes upgrade.decube.io/review-" in doctor.stdout

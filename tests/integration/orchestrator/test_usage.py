@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import Cli
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ def test_kubectl_top_shows_nodes_and_pods(server: Orchestrator) -> None:
 def test_decube_top_prints_the_table_of_kubectl(
     server: Orchestrator, command: tuple[str, ...]
 ) -> None:
-    cli = Cli({"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)})
+    cli = logged_in(server, "cluster-admin")
 
     def is_equal() -> bool:
         rows = [row.split() for row in cli("top", *command).stdout.splitlines()]

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import InnerCli
 from tests.support.orchestrator.usage import MonitoredServer, crashed_pod, sample
+from tests.support.users import logged_in
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -37,7 +37,7 @@ def test_reports_survive_a_kill_but_not_their_namespace(server: MonitoredServer)
     server.monitoring("usage", samples, *NODE)
     assert cpu_of(server) == cpu_of(server, "usage/api/v1/nodes/one") == [0.25]
     assert server.monitoring("deleted-pods/shop/web-1/log?tailLines=1").text == "last\n"
-    cli = InnerCli({"DECUBE_ADDRESS": server.rest_address})
+    cli = logged_in(server, "view")
     table = cli("top", "history", "deploy/web", "-n", "shop").stdout.splitlines()
     assert table[1].split() == ["cpu", "█", "250m", "250m", "-", "1000m"]
     assert "not found" in cli("top", "history", "deploy/other").stderr

@@ -8,10 +8,10 @@ from contextlib import asynccontextmanager, closing
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.cli import Cli
 from tests.support.node import QuickEtcd
-from tests.support.old_release import extract_old_program
+from tests.support.old_release import OLDEST_MIXED, extract_old_program
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.users import logged_in
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.agent.node_state.watch_stream import WatchStream
@@ -93,6 +93,7 @@ def named(resource: str, name: str, view: str = "version") -> Json:
 
 async def create_node(admin: KubernetesClient, name: str) -> None:
     await admin.create(NODES, "", {"metadata": {"name": name}})
+    await admin.call("GET", NODES.path(""))  # A list waits for the watch cache.
 
 
 async def test_only_a_change_of_the_pod_network_is_an_event_of_a_peer(server: Orchestrator) -> None:
@@ -237,7 +238,7 @@ async def test_watches_resume_after_a_restart_without_a_list(server: Orchestrato
 
 
 async def test_watches_follow_a_restore(server: Orchestrator) -> None:
-    decube = Cli({"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)})
+    decube = logged_in(server, "admin")
     async with clients(server) as (admin, node):
         for name in ("deleted", "changed"):
             await admin.create(ENDPOINT_SLICES, "default", endpoint_slice(name, 1))
@@ -309,7 +310,7 @@ async def test_informers_follow_an_upgrade_and_a_rollback_of_the_server(tmp_path
         ) as server,
     ):
         etcd.ensure_started()
-        new, old = server.command[0], str(extract_old_program(tmp_path / "release"))
+        new, old = server.command[0], str(extract_old_program(tmp_path / "release", OLDEST_MIXED))
         server.command[0] = old
         server.ensure_started()
         async with clients(server) as (admin, node):

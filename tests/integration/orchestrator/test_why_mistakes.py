@@ -6,14 +6,16 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.cli import InnerCli
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.plan_clusters import manifest, workload
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
+
+    from tests.support.cli import InnerCli
 
 Json = dict[str, Any]
 CRASH = {"command": ["false"]}
@@ -49,7 +51,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
 
 @pytest.fixture(scope="module")
 def cli(server: Orchestrator) -> InnerCli:
-    return InnerCli({"DECUBE_ADDRESS": server.rest_address})
+    return logged_in(server, "cluster-admin")
 
 
 def apply(server: Orchestrator, *objects: Json) -> None:

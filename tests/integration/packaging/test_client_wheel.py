@@ -21,6 +21,8 @@ from tests.support.cli import Cli
 from tests.support.client_package.environment import with_dependencies
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.tools import ROOT, uv_program
+from tests.support.users import as_owner
+from tests.support.waiting import wait_until
 from tools.dist.client_wheel import build_client_wheel
 
 from decube.cli.client_package import SERVER_COMMANDS
@@ -143,19 +145,26 @@ def test_every_command_runs_or_says_what_to_install(laptop: Laptop) -> None:
 
 
 def test_the_manual_has_all_pages(laptop: Laptop) -> None:
-    assert laptop("manual -o name") == Cli()("manual", "-o", "name").stdout
+    full_package = Cli(reason="the manual needs no server")
+    assert laptop("manual -o name") == full_package.succeed("manual", "-o", "name")
     assert "code 14" in laptop("manual client#server-commands")
 
 
 def test_a_laptop_logs_in_and_uses_a_cluster(laptop: Laptop, server: Orchestrator) -> None:
-    owner = Cli({"DECUBE_ADDRESS": f"unix:{server.directory}/data/rest.sock"})
+    owner = as_owner(server, reason="somebody has to create the first token")
+
+    def grant(role: str, permission: str) -> None:
+        owner.succeed("access", "grant", role, "--user", "ann")
+        can_i = ("-m", "decube", "access", "can-i", *permission.split())
+        wait_until(lambda: laptop.run(*can_i).returncode == 0, f"the role {role} applies")
+
     invitation = owner("access", "tokens", "create", "ann")
-    assert owner("access", "grant", "cluster-admin", "--user", "ann").returncode == 0
     lines = (invitation.stdout + invitation.stderr).splitlines()
     login = next(line for line in lines if "--ca-fingerprint" in line)
     laptop(login.partition("decube ")[2])
     assert laptop("version") == f"decube {VERSION}\n"
 
+    grant("edit", "create pods")
     (laptop.home / "pod.yaml").write_text(POD, encoding="utf-16")
     assert "stays Pending" in laptop("plan -f pod.yaml", exit_code=41)
     assert "created" in laptop("apply -f pod.yaml")
@@ -164,6 +173,8 @@ def test_a_laptop_logs_in_and_uses_a_cluster(laptop: Laptop, server: Orchestrato
     kubeconfig = laptop("kubeconfig -o name").strip()
     assert "pod/web" in laptop(f"get pods -o name --kubeconfig {kubeconfig}")
 
+    grant("cluster-admin", "list nodes")
+    assert "there is no node" in laptop("doctor cluster/nodes")
     (laptop.home / "job.yaml").write_text("{name: greet, command: [echo, hello]}")
     laptop("jobs create --job-path job.yaml")
     assert "greet" in laptop("jobs list")
@@ -178,12 +189,11 @@ def test_a_laptop_logs_in_and_uses_a_cluster(laptop: Laptop, server: Orchestrato
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("python_version", ["3.11", "3.14"])
 @pytest.mark.parametrize(
     "platform", ["x86_64-apple-darwin", "aarch64-apple-darwin", "x86_64-pc-windows-msvc"]
 )
-def test_no_laptop_needs_a_compiler(client_wheel: Path, platform: str, python_version: str) -> None:
-    target = ["--python-platform", platform, "--python-version", python_version]
+def test_no_laptop_needs_a_compiler(client_wheel: Path, platform: str) -> None:
+    target = ["--python-platform", platform]
     resolve = [uv_program(), "pip", "compile", "-", "--python", sys.executable, *target]
     done = subprocess.run(
         [*resolve, "--only-binary", ":all:"],

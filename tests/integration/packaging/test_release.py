@@ -143,7 +143,7 @@ zoneinfo.ZoneInfo("Asia/Tokyo")
 """
     machine.run(
         f"rm -r /usr/share/zoneinfo; release='{HOME}'; . \"$release/lib/environment.sh\"\n"
-        'setpriv --reuid nobody "$release/python/bin/python3.13" -',
+        'setpriv --reuid nobody "$release/python/bin/python3.15" -',
         script,
     )
 

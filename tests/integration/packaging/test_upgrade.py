@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 ROOT = Path(__file__).resolve().parents[3]
-GUIDE = ROOT / "docs/operate/upgrade.md"
+GUIDE = ROOT / "docs/operate/custom-upgrade.md"
 DATA = ROOT / "tests" / "compatibility" / "released" / "f73360d" / "data.tar.xz"
 
 POLL_INTERVAL_S = 0.05
@@ -39,7 +39,7 @@ while [ -s {requests} ]; do sleep 0.05; done
 
 def commands(heading: str) -> str:
     """Return the shell commands of a section of the guide, without building the wheel again."""
-    section = GUIDE.read_text().split(f"\n### {heading}\n")[1].split("\n##")[0]
+    section = GUIDE.read_text().split(f"\n## {heading}\n")[1].split("\n##")[0]
     blocks = re.findall(r"```sh\n(.*?)```", section, flags=re.DOTALL)
     assert blocks, f"the guide has no commands below {heading}"
     return "".join(blocks).replace("make wheel\n", "")

@@ -32,7 +32,7 @@ from decube.pb.cri import runtime_pb2
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-NAMESPACE_PACKAGES = ("google", "backports")
+NAMESPACE_PACKAGES = ("google",)
 
 
 @pytest.fixture(scope="module")

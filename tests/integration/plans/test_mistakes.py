@@ -6,7 +6,7 @@ import pytest
 from tests.integration.plans.test_sandbox import lines, plan
 from tests.support.plan_clusters import Object, manifest, new_cluster, service, workload
 
-from decube.cli.orchestrator.plans.output import terminal_lines
+from decube.cli.plans.output import terminal_lines
 from decube.plans.types import Delete, Report
 
 
@@ -29,7 +29,7 @@ def web_service(target: int | str = 8080, name: str = "web") -> Object:
 def ingress(name: str, *backends: tuple[str, int]) -> Object:
     services = ({"name": backend, "port": {"number": port}} for backend, port in backends)
     paths = [{"path": "/", "pathType": "Prefix", "backend": {"service": s}} for s in services]
-    spec = {"rules": [{"http": {"paths": paths}}]}
+    spec = {"rules": [{"host": f"{name}.example", "http": {"paths": paths}}]}
     return manifest("networking.k8s.io/v1", "Ingress", name, spec=spec)
 
 
@@ -66,7 +66,7 @@ def cluster() -> list[bytes]:
     [
         (ingress("shop", ("web", 81)), {"ingress/shop"}),
         (ingress("shop", ("wep", 80)), {"ingress/shop"}),
-        (web_service(8081), {"service/web"}),
+        (web_service(8081), {"service/web", "ingress/shop"}),
         (Delete(resource="secrets", name="login"), {"deployment/web"}),
         (manifest("v1", "ConfigMap", "settings", data={"uri": "a"}), {"deployment/web"}),
     ],
@@ -81,20 +81,21 @@ def test_breaking_what_works_is_harm(
     assert "next step: " in text_of(report)
 
 
-def test_new_objects_guesses_and_partial_repairs_are_only_warnings(cluster: list[bytes]) -> None:
+def test_new_objects_guesses_and_partial_repairs_are_no_harm(cluster: list[bytes]) -> None:
     plain = workload("plain", 1)
     plain["spec"]["template"]["spec"]["containers"][0]["ports"] = [{"containerPort": 9090}]
     report = plan(
         cluster,
         plain,
         web_service(8081, "undeclared"),
-        ingress("shop", ("undeclared", 80)),
+        ingress("guess", ("undeclared", 80)),
         ingress("new", ("wep", 80)),
         ingress("broken", ("web", 80), ("web", 81)),
     )
-    assert (report.verdict, harmed(report)) == ("safe", set())
+    assert (report.verdict, harmed(report)) == ("unknown", set())
+    assert [str(e.subject) for e in report.entries if e.category == "unknown"] == ["service/plain"]
     warned = {str(entry.subject) for entry in report.entries if entry.severity == "warning"}
-    assert {"service/plain", "ingress/shop", "ingress/new", "ingress/broken"} <= warned
+    assert {"service/plain", "ingress/guess", "ingress/new", "ingress/broken"} <= warned
     assert "next step: correct its `targetPort`" in text_of(report)
 
 
@@ -120,3 +121,55 @@ def test_replicas_that_reset_an_autoscaler_are_a_warning(cluster: list[bytes]) -
         "deployment/web has an autoscaler, but its manifest resets the replicas from 2 to 1"
     ]
     assert resets(2) == []
+
+
+def test_a_loss_is_harm_once_and_names_who_is_affected(cluster: list[bytes]) -> None:
+    """Deleting what served requests was safe: only what remained was compared."""
+    policy = manifest("networking.k8s.io/v1", "NetworkPolicy", "closed", spec={})
+    policy["spec"] = {"podSelector": {"matchLabels": {"app": "plain"}}}
+    deletion = Delete(group="networking.k8s.io", resource="ingresses", name="shop")
+    without_replicas = web()
+    del without_replicas["spec"]["replicas"]
+    report = plan(cluster, deletion, policy, without_replicas)
+    assert lines(
+        [
+            entry
+            for entry in report.entries
+            if entry.reason != "MissingRequests" and entry.severity == "harm"
+        ]
+    ) == [
+        "deployment/web has no `replicas` in its manifest any more, which resets them from 2 to 1",
+        "ingress/shop no longer serves shop.example/",
+        "service/plain closes the port 80/TCP to 1 workload",
+    ]
+    assert "affects deployment/web" in text_of(report)
+
+
+def test_stuck_rollouts_broken_budgets_and_contents_are_harm_but_leftovers_are_not() -> None:
+    def budget(name: str) -> Object:
+        spec = {"minAvailable": 2, "selector": {"matchLabels": {"app": name}}}
+        return manifest("policy/v1", "PodDisruptionBudget", name, spec=spec)
+
+    quota = manifest("v1", "ResourceQuota", "team", spec={"hard": {"requests.memory": "2Gi"}})
+    login = manifest("v1", "Secret", "login")
+    login["metadata"]["namespace"] = "old"
+    objects = [quota, workload("big", 2, memory="800Mi"), manifest("v1", "Namespace", "old"), login]
+    objects += [workload("worker", 3), budget("worker"), workload("api", 3), budget("api")]
+    task = workload("task", 1, memory="3Gi")["spec"]["template"]
+    task["spec"]["restartPolicy"] = "Never"
+    nightly = {"schedule": "0 3 * * *", "jobTemplate": {"spec": {"template": task}}}
+    report = plan(
+        new_cluster(1, objects),
+        manifest("batch/v1", "CronJob", "nightly", spec=nightly),
+        workload("big", 2, memory="800Mi", image="a:2"),
+        workload("api", 1),
+        Delete(group="apps", resource="deployments", name="worker"),
+        Delete(resource="namespaces", name="old"),
+    )
+    assert {str(e.subject): e.reason for e in report.entries if e.severity == "harm"} == {
+        "cronjob/nightly": "QuotaFull",
+        "deployment/big": "RolloutStuck",
+        "deployment/api": "BelowBudget",
+        "namespace/old": "ContentsDeleted",
+    }
+    assert "exceeded quota: team" in text_of(report)

@@ -42,13 +42,14 @@ def test_a_reader_gets_a_plan_and_learns_what_it_lacks(tmp_path: Path) -> None:
             cluster.kubectl(f"create {words}")
         reader = str(cluster.kubeconfig_of_account("default", "reader", "old"))
         plan = ("plan", "--kubeconfig", reader, "-f", "-", "-o", "json")
-        assert "may list nodes" in InnerCli({})(*plan, typed=CHANGES).stderr
+        cli = InnerCli(reason="the kubeconfig names a reader of a cluster without DeCube")
+        assert "may list nodes" in cli(*plan, typed=CHANGES).stderr
 
         cluster.kubectl("create clusterrole more --verb=list --resource=nodes,pods,secrets")
         cluster.kubectl(
             "create clusterrolebinding more --clusterrole=more --serviceaccount=default:reader"
         )
-        done = InnerCli({})(*plan, typed=CHANGES)
+        done = cli(*plan, typed=CHANGES)
         assert done.returncode == HARM, done
         assert "huge" not in cluster.kubectl("get deployments")
 

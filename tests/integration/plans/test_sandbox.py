@@ -10,6 +10,7 @@ import pytest
 from tests.support.plan_clusters import NOW, Object, manifest, new_cluster, service, workload
 
 from decube.kit.errors import Exhausted
+from decube.kube.replicated_volumes import REPLICATED, STATUS
 from decube.plans.process import run_sandbox
 from decube.plans.types import (
     AddMachines,
@@ -169,6 +170,24 @@ def test_a_pod_follows_a_volume_that_the_drain_moves(cluster: list[bytes]) -> No
     assert "statefulset/db db-0 moves; is down for a while" in lines(report.entries)
 
 
+@pytest.mark.parametrize(
+    ("kind", "loss"), [(Drain, ""), (LoseMachine, ", without the last seconds of writes")]
+)
+def test_a_pod_follows_a_replicated_volume_to_its_copy(
+    cluster: list[bytes], kind: type[Drain | LoseMachine], loss: str
+) -> None:
+    objects = list(map(json.loads, cluster))
+    claim = next(obj for obj in objects if obj["kind"] == "PersistentVolumeClaim")
+    status = json.dumps({"state": "Current", "node": "new-4"})
+    claim["metadata"]["annotations"] |= {REPLICATED: "true", STATUS: status}
+    replicated = [json.dumps(obj).encode() for obj in objects]
+    report = plan(replicated, AddMachines(), kind(node=node_of_database(cluster)))
+    assert lines(report.entries, "volume") == [
+        f"persistentvolumeclaim/data-db-0 switches to its copy on new-4{loss}"
+    ]
+    assert "statefulset/db db-0 moves; is down for a while" in lines(report.entries)
+
+
 def test_budget_blocks_a_drain(cluster: list[bytes]) -> None:
     spec = {"minAvailable": 1, "selector": {"matchLabels": {"app": "db"}}}
     budget = manifest("policy/v1", "PodDisruptionBudget", "db", spec=spec)
@@ -208,6 +227,17 @@ def test_deleted_claim_takes_its_volume_and_a_quota_blocks_pods(cluster: list[by
     )
     reasons = {entry.reason for entry in report.entries}
     assert {"VolumeDeleted", "QuotaExceeded", "ReplicasMissing"} <= reasons
+
+
+def test_a_tighter_quota_stops_the_rollout_that_follows_it() -> None:
+    """The new pod slipped in before the quota's status had the limit, so this was safe."""
+
+    def quota(pods: int) -> Object:
+        return manifest("v1", "ResourceQuota", "few", spec={"hard": {"pods": str(pods)}})
+
+    one = new_cluster(1, [quota(2), workload("web", 1)])
+    report = plan(one, quota(1), workload("web", 1, image="a:2"))
+    assert "RolloutStuck" in {entry.reason for entry in report.entries}
 
 
 def test_changes_need_the_permissions_of_their_user(cluster: list[bytes]) -> None:
@@ -261,8 +291,9 @@ def test_new_kinds_and_namespaces_work_and_webhooks_are_not_called(cluster: list
         manifest("v1", "Namespace", "bakery"),
     )
     report = plan(cluster, *changes)
-    assert report.verdict == "safe"
-    assert {entry.reason for entry in report.unknowns} == {"WebhookNotCalled", "OperatorNotRun"}
+    assert report.verdict == "unknown"
+    unexamined = {entry.reason for entry in report.entries if entry.category == "unknown"}
+    assert unexamined == {"KindNotExamined", "WebhookNotCalled", "OperatorNotRun"}
     (rejected,) = lines(plan(cluster, *changes, calls_webhooks=True).entries, "rejected")
     assert "failed calling webhook" in rejected
 
@@ -300,8 +331,8 @@ def test_the_pods_of_another_cluster_get_no_calls_of_webhooks(cluster: list[byte
     kind = ("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration")
     changes = (manifest(*kind, "policy", webhooks=[webhook]), manifest("v1", "Secret", "new"))
     report = plan(cluster, *changes, calls_webhooks=True, settings=ClusterSettings(is_foreign=True))
-    assert report.verdict == "safe"
-    assert "only the cluster reaches" in lines(report.unknowns)[0]
+    assert report.verdict == "unknown"
+    assert "only the cluster reaches" in str(lines(report.entries, "unknown"))
 
 
 def test_a_team_at_its_quota_lets_the_cluster_settle(cluster: list[bytes]) -> None:
@@ -321,7 +352,7 @@ def test_long_toleration_is_waited_for_or_named(seconds: int, line: str, is_unkn
     web["spec"]["template"]["spec"]["tolerations"] = [toleration]
     report = plan(new_cluster(2, [web]), LoseMachine(node="new-1"))
     assert lines(report.entries, "workload")[0].startswith(f"deployment/web {line}")
-    assert ("LaterEffects" in {entry.reason for entry in report.unknowns}) is is_unknown
+    assert ("LaterEffects" in {entry.reason for entry in report.entries}) is is_unknown
 
 
 def test_rollout_with_long_pauses_is_followed_to_its_end(cluster: list[bytes]) -> None:

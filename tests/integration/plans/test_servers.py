@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
+from contextlib import suppress
 from pathlib import Path
 
-from tests.support.cli import Cli, InnerCli
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.replication.replicas import Replicas
+from tests.support.users import as_owner, logged_in, with_token
 from tests.support.waiting import wait_until
 from tools.ports import free_port
 
@@ -18,8 +19,21 @@ CONFIG_MAP = "{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}"
 
 
 def children_of(pid: int) -> list[int]:
-    files = Path(f"/proc/{pid}/task").glob("*/children")
-    return [int(child) for file in files for child in file.read_text().split()]
+    children: list[int] = []
+    for file in Path(f"/proc/{pid}/task").glob("*/children"):
+        with suppress(OSError):  # The thread has ended.
+            children += map(int, file.read_text().split())
+    return children
+
+
+def sandboxes_of(pid: int) -> list[int]:
+    """Leave out the short-lived programs that a server also runs."""
+    sandboxes = []
+    for child in children_of(pid):
+        with suppress(OSError):
+            if b"decube.plans.sandbox" in Path(f"/proc/{child}/cmdline").read_bytes():
+                sandboxes.append(child)
+    return sandboxes
 
 
 def test_a_client_that_leaves_ends_its_sandbox(tmp_path: Path) -> None:
@@ -27,13 +41,12 @@ def test_a_client_that_leaves_ends_its_sandbox(tmp_path: Path) -> None:
         server.ensure_started()
         assert server.process is not None
         pid = server.process.pid
-        with Cli({"DECUBE_ADDRESS": server.rest_address}).start("plan", "--survive", "1") as client:
-            wait_until(lambda: children_of(pid), "the sandbox has started")
-            (sandbox,) = children_of(pid)
+        with logged_in(server, "cluster-admin").start("plan", "--survive", "1") as client:
+            wait_until(lambda: sandboxes_of(pid), "the sandbox has started")
+            (sandbox,) = sandboxes_of(pid)
             score = Path(f"/proc/{sandbox}/oom_score_adj")
             wait_until(lambda: score.read_text() == "1000\n", "it is the first victim")
-            # So that it cannot end by itself. Before its exec, that would stop the server too.
-            os.kill(sandbox, signal.SIGSTOP)
+            os.kill(sandbox, signal.SIGSTOP)  # so that it cannot end by itself
             client.kill()
         wait_until(lambda: not children_of(pid), "the sandbox has ended")
         abandoned = 'decube_change_plans_total{result="abandoned"} 1'
@@ -47,7 +60,15 @@ async def test_a_standby_makes_plans(tmp_path: Path) -> None:
         node.command.append("--orchestrator")
         node.environment["DECUBE_ORCHESTRATOR_ADDRESS"] = f"127.0.0.1:{free_port()}"
         node.environment["DECUBE_ORCHESTRATOR_SECRET_KEY_FILE"] = str(secret)
-    cli = InnerCli({"DECUBE_ADDRESS": replicas["b"].rest_address})
+
+    def plan() -> None:
+        owner = as_owner(replicas["a"], reason="somebody has to create the first token")
+        owner.succeed("access", "grant", "edit", "--user", "ann", "-n", "default")
+        ann = with_token(replicas["b"], owner.succeed("access", "tokens", "create", "ann").strip())
+        may_create = ("access", "can-i", "create", "configmaps", "-n", "default")
+        wait_until(lambda: ann(*may_create).returncode == 0, "the standby knows the user")
+        done = ann("plan", "-f", "-", typed=CONFIG_MAP)
+        assert done.returncode == SAFE, done
+
     async with replicas:
-        done = await asyncio.to_thread(cli, "plan", "-f", "-", typed=CONFIG_MAP)
-    assert done.returncode == SAFE, done
+        await asyncio.to_thread(plan)

@@ -6,8 +6,8 @@ import json
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import InnerCli
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.users import logged_in
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -117,7 +117,7 @@ UNRELATED = "---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: new}}"
 def test_manifests_that_were_applied_are_no_change(tmp_path: Path, tool: str) -> None:
     with Orchestrator(tmp_path) as server:
         server.ensure_started()
-        cli = InnerCli({"DECUBE_ADDRESS": server.rest_address})
+        cli = logged_in(server, "edit", "default")
         with server.simulated_nodes(3):
             for version in "12":  # The rollout of the second one takes minutes.
                 manifests = APPLICATION.replace("VERSION", version)

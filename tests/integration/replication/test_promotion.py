@@ -8,8 +8,8 @@ import os
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import Cli
 from tests.support.replication.replicas import wait_until
+from tests.support.users import as_owner
 
 from decube.kit.errors import Compacted
 from decube.store.remote import RemoteOptions, RemoteStore
@@ -26,16 +26,17 @@ async def test_a_standby_is_promoted_and_the_old_primary_comes_back_as_a_standby
 ) -> None:
     a, b = two["a"], two["b"]
     a.put("replicated")
-    await two.wait_until_equal()
+    await two.turn_on_access_control()
+    viewer, admin = await two.log_in("a", "view"), await two.log_in("b", "admin")
+    await wait_until(lambda: admin("replication", "status").returncode == 0, two.describe)
     two.network("b", "a").cut()
     two.network("a", "b").cut()
     for number in range(5):
         lost = a.put(f"lost{number}")
     a.kill()
-    promoted = Cli({"DECUBE_ADDRESS": f"http://{b.rest_address}"})(
-        "replication", "promote", "--yes"
-    )
-    assert promoted.returncode == 0, promoted.stderr
+    await wait_until(lambda: not b.state()["peers"][0]["connected"], two.describe)
+    assert "not connected: no write" in admin("status").stdout
+    admin.succeed("replication", "promote", "--yes")
     assert b.state()["role"] == "primary"
     assert b.state()["term"] == 2
     assert "this server is the primary now" in b.last_output()
@@ -49,11 +50,11 @@ async def test_a_standby_is_promoted_and_the_old_primary_comes_back_as_a_standby
     assert (a.get("replicated"), a.get("lost0"), a.get("after")) == ("v", None, "v")
     (tail,) = a.state()["tails"]
     assert await asyncio.to_thread(os.path.getsize, tail) > 0
-    status = Cli({"DECUBE_ADDRESS": f"http://{a.rest_address}"})("replication", "status")
-    assert tail in status.stdout
-    assert tail in Cli()("status", "--address", a.rest_address).stdout
-    assert tail in Cli()("doctor", "cluster/store", "--data-dir", str(a.directory / "data")).stdout
-    told = Cli()("store", "dump-log", "--file", tail, "-o", "json").stdout.splitlines()
+    for command in (("replication", "status"), ("status",)):
+        await wait_until(lambda words=command: tail in viewer(*words).stdout, two.describe)
+    owner = as_owner(a, reason="the saved writes are a file on the server's machine")
+    assert tail in owner("doctor", "cluster/store", "--data-dir", str(a.directory / "data")).stdout
+    told = owner("store", "dump-log", "--file", tail, "-o", "json").stdout.splitlines()
     changes = [json.loads(line)["changes"][0] for line in told]
     assert [(change["key"], change["value"]) for change in changes] == [
         (f"lost{number}", "v") for number in range(5)
@@ -116,7 +117,7 @@ async def test_the_role_outlives_the_process_and_the_configuration(two: Replicas
 
 
 async def test_promoting_a_primary_is_a_conflict(two: Replicas) -> None:
-    rejected = Cli({"DECUBE_ADDRESS": f"http://{two['a'].rest_address}"})(
-        "replication", "promote", "--yes"
-    )
+    await two.turn_on_access_control()
+    admin = await two.log_in("a", "admin")
+    rejected = admin("replication", "promote", "--yes")
     assert rejected.returncode == 5, rejected.stderr

@@ -129,10 +129,11 @@ async def test_while_its_primary_is_away_a_standby_reads_and_rejects_writes(
         listed = await standby.get(PODS, params={"consistency": "local"})
         assert listed.json()["count"] == 0
     # `decube status` showed only "healthy", and the dead primary as the leader.
-    assert "not connected: no write" in Cli()("status", "--address", b.rest_address).stdout
+    cli = Cli(reason="the test is about anonymous clients of a standby")
+    assert "not connected: no write" in cli("status", "--address", b.rest_address).stdout
     await two.start("a")
     await wait_until(lambda: has_primary(b), two.describe)
-    assert "connected, lag" in Cli()("status", "--address", b.rest_address).stdout
+    assert "connected, lag" in cli("status", "--address", b.rest_address).stdout
     assert await asyncio.to_thread(b.put, "key", "other") > 0
 
 
@@ -280,7 +281,9 @@ async def test_a_standby_does_not_start_without_its_role(two: Replicas) -> None:
     b.stop()
     listeners = ("NODE_LISTEN_ADDRESS", "API_REST_ADDRESS", "API_GRPC_ADDRESS")
     anywhere = {f"DECUBE_{listener}": "127.0.0.1:0" for listener in listeners}
-    alone = Cli({**anywhere, "DECUBE_NODE_DATA_DIR": str(b.directory / "data")})
+    alone = Cli(
+        {**anywhere, "DECUBE_NODE_DATA_DIR": str(b.directory / "data")}, reason="it starts a server"
+    )
     rejected = await asyncio.to_thread(alone, "up")
     assert rejected.returncode == 2, rejected.stderr
     assert "replication.role" in rejected.stderr

@@ -38,7 +38,10 @@ async def test_a_standby_that_never_reached_its_primary_takes_over_only_by_force
     """It took over with an empty store. Then both servers were primary and reported no problem."""
     old, new = pair
     await asyncio.to_thread(new.ensure_started)
-    cli = Cli({"DECUBE_ADDRESS": f"http://{new.rest_address}"})
+    cli = Cli(
+        {"DECUBE_ADDRESS": f"http://{new.rest_address}"},
+        reason="a standby that never had a copy knows no user",
+    )
     await wait_until(lambda: "refused" in new.state()["missing"], lambda: str(new.state()))
     rejected = cli("replication", "promote", "--yes")
     assert rejected.returncode == 5, rejected.stderr
@@ -68,7 +71,7 @@ async def test_a_standby_that_never_reached_its_primary_takes_over_only_by_force
         )
         metrics = httpx2.get(f"http://{server.rest_address}/metrics", timeout=20).text
         assert "decube_replication_conflict 1.0" in metrics
-        status = Cli({"DECUBE_ADDRESS": f"http://{server.rest_address}"})("replication", "status")
+        status = cli("replication", "status", "--address", server.rest_address)
         assert "two primaries" in " ".join(status.stdout.split())
 
 

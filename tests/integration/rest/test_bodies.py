@@ -143,9 +143,12 @@ async def test_another_media_type_is_rejected(api: RestApi, media_type: str | No
         ('; charset="UTF-8"', "utf-8-sig"),
         (";CHARSET=utf8", "utf-8"),
         ("; charset=UTF-16LE", "utf-16-le"),
+        ("; charset=utf16le", "utf-16-le"),
         ("; charset=utf-16", "utf-16"),
         ("; charset=utf-8", "utf-16"),
         ("; charset=ISO-8859-1", "latin-1"),
+        ("; charset=ISO-8859-1", "utf-8-sig"),
+        ("; charset=Windows-1252", "cp1252"),
         ("; odata=verbose", "utf-8"),
     ],
 )
@@ -164,6 +167,7 @@ async def test_a_body_in_a_recognizable_encoding_is_accepted(
     ("headers", "status", "text"),
     [
         ({"Content-Type": "application/json; charset=klingon"}, 415, "'klingon'"),
+        ({"Content-Type": "application/json; charset=zlib"}, 415, "'zlib'"),
         ({"Content-Type": "application/json; charset=rot13"}, 415, "'rot13'"),
         ({"Content-Type": "application/json; charset=utf-16"}, 400, "UTF-16"),
         ({**JSON, "Content-Encoding": "gzip"}, 415, "uncompressed"),

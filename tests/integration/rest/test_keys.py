@@ -98,19 +98,6 @@ async def test_spaces_around_a_key_belong_to_it(api: RestApi) -> None:
     assert await listed(api) == [" lead", "a", "a b"]
 
 
-async def test_a_read_ignores_spaces_that_match_nothing(api: RestApi) -> None:
-    """Scripts of earlier releases pad their values, and found nothing."""
-    await put(api, b"a1", b"a2", b"b", b"b 1", b"b2")
-    response = await api.client.get(KEY, params={"key": " a1 "})
-    assert (response.json()["key"]["key"], "warning" in response.headers) == ("a1", True)
-    page = (await api.client.get(KEYS, params={"prefix": "a ", "limit": 1})).json()
-    assert await listed(api, prefix="a ", **{"continue": page["continue"]}) == ["a2"]
-    # The end of an exact list is no reason to continue with another prefix.
-    assert await listed(api, prefix="b ", **{"continue": r"b\x201"}) == []
-    assert await listed(api, prefix=" ") == []
-    assert (await api.client.delete(KEY, params={"key": "a1 "})).json() == {"deleted": False}
-
-
 async def test_a_query_is_utf8_with_or_without_percent_encoding(api: RestApi) -> None:
     """Curl sends `ü` as it is, which was read as Latin-1, and `%FF` became U+FFFD."""
     await put(api, "grüße".encode(), "\ufffd".encode())

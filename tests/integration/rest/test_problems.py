@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 
-from tests.support.cli import InnerCli
 from tests.support.node import NodeProcess
+from tests.support.users import as_owner
 from tests.support.waiting import wait_until
 
 from decube.client.rest import RestClient
@@ -23,9 +23,7 @@ def test_users_see_only_the_problems_of_what_they_may_read(tmp_path: Path) -> No
         return dict(client.call("GET", PROBLEMS))
 
     def run(*command: str) -> str:
-        done = InnerCli({"DECUBE_ADDRESS": owner, "HOME": str(tmp_path)})(*command)
-        assert done.returncode == 0, done.stderr
-        return done.stdout
+        return as_owner(node, reason="the test begins without access control").succeed(*command)
 
     def reasons(address: str, token: str = "") -> list[str]:
         return [problem["reason"] for problem in read(address, token)["problems"]]

@@ -7,10 +7,11 @@ import shutil
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.access.secured import owner_of, secure, succeed
+from tests.support.access.secured import secure, succeed
 from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.node import NodeProcess
 from tests.support.replication.three_machines import three_machines
+from tests.support.users import as_owner, executor_login, logged_in, turn_on_access_control
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -32,27 +33,22 @@ def server(tmp_path: Path) -> Iterator[NodeProcess]:
         yield process
 
 
-def cli_of(server: NodeProcess) -> Cli:
-    cli = owner_of(server)
-    if server.tls is None:
-        cli.environment["DECUBE_ADDRESS"] = server.rest_address
-    return cli
-
-
 def restart_with(server: NodeProcess, location: Path | str, **settings: str) -> Cli:
     if server.process is not None:
         assert server.stop() == 0
     locations = {"DECUBE_SNAPSHOT_LOCATION": location, "DECUBE_JOBS_LOG_LOCATION": location}
     server.environment |= {name: str(value) for name, value in (locations | settings).items()}
     server.ensure_started()
-    return cli_of(server)
+    if server.starts == 1:
+        turn_on_access_control(server)
+    return logged_in(server, "admin")
 
 
 def run_job(server: NodeProcess) -> str:
-    cli = cli_of(server)
+    cli = logged_in(server, "admin")
     succeed(cli, "jobs", "create", "-f", "-", typed=JOB)
     executor = ExecutorProcess(server.directory / "executor", server.rest_address)
-    executor.start("--token-file", str(server.directory / "data" / "local-token"))
+    executor.start(*executor_login(server, executor.name))
     try:
         run = succeed(cli, "jobs", "run", "hello", "--wait", "-o", "name").strip().split("/")[1]
     finally:
@@ -61,9 +57,8 @@ def run_job(server: NodeProcess) -> str:
 
 
 def check_locations(server: NodeProcess) -> list[dict[str, str]]:
-    cli = owner_of(server)
-    cli.environment |= server.environment
-    result = cli("doctor", "backups/location", "-o", "json")
+    owner = as_owner(server, reason="this check runs only on the machine of a server")
+    result = owner.with_variables(**server.environment)("doctor", "backups/location", "-o", "json")
     return list(json.loads(result.stdout)["findings"])
 
 
@@ -127,7 +122,9 @@ def test_three_servers_change_to_a_shared_directory(tmp_path: Path) -> None:
     unmounted.mkdir()
     with three_machines(tmp_path, prepare=secure) as servers:
         first, second, third = servers
-        succeed(owner_of(first), "snapshots", "create", "on-first")
+        succeed(logged_in(first, "edit"), "snapshots", "create", "on-first")
+        for server in servers:
+            logged_in(server, "admin")  # Later, restarts could interrupt its writes.
         restart_with(third, unmounted)
         restart_with(first, shared)
         cli = restart_with(second, shared)

@@ -127,7 +127,7 @@ async def test_a_lost_data_directory_is_restored_from_s3(s3: S3Server, tmp_path:
     location = f"s3://{BUCKET}/prod"
     lost = NodeProcess(tmp_path / "lost", DECUBE_SNAPSHOT_LOCATION=location)
     found = NodeProcess(tmp_path / "found")
-    cli = Cli(dict(s3.environment))
+    cli = Cli(dict(s3.environment), reason="`restore --from` works on the server's files")
     for process in (lost, found):
         process.directory.mkdir()
     try:
@@ -190,16 +190,17 @@ async def test_the_restore_of_an_encrypted_snapshot_requires_its_key(
     node.ensure_started()
     # After a change of the key, the intact snapshot was called damaged.
     verify = ("snapshots", "verify", path.rpartition("/")[2], "--address", node.rest_address)
-    verified = Cli()(*verify)
+    cli = Cli(reason="the test changes the key files of the server")
+    verified = cli(*verify)
     assert verified.returncode == 11, verified.stderr
     assert "damaged" not in verified.stdout + verified.stderr
     assert "further line" in verified.stderr
     identity.write_text(f"{next_key}\n{key}\n")
-    assert Cli()(*verify).returncode == 0
+    assert cli(*verify).returncode == 0
     with api(node) as client:
         assert client.post(f"{path}/restore").status_code == 200
 
-    cli, source = Cli(), str(node.directory / "data")
+    source = str(node.directory / "data")
     offline = ("snapshots", "restore", "--from", source, "--data-dir")
     without = cli(*offline, str(tmp_path / "without"))
     assert without.returncode == 11
@@ -289,7 +290,7 @@ async def test_a_snapshot_and_the_log_restore_a_point_in_time(
             late = create_snapshot(client)
     assert int(early["etcd_revision"]) < good < last == int(late["etcd_revision"])
     node.kill()
-    cli, old = Cli(), str(node.directory / "data")
+    cli, old = Cli(reason="it restores from files"), str(node.directory / "data")
     common = ("snapshots", "restore", "--from", old, "--log-dir", old, "-o", "json", "--data-dir")
     for name, point in (
         ("by-revision", ("--to-revision", str(good))),

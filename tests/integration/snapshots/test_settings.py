@@ -111,7 +111,7 @@ def test_invalid_settings_are_rejected_at_the_start(
         node.start()
         assert node.running.wait(READY_SECONDS_MAX) == 2
     assert expected in node.last_output()
-    checked = Cli({f"DECUBE_SNAPSHOT_{key}": value})("config", "check")
+    checked = Cli({f"DECUBE_SNAPSHOT_{key}": value}, reason="it needs no server")("config", "check")
     assert (checked.returncode, checked.stdout) == (2, "")
     assert expected in checked.stderr
 

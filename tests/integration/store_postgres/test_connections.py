@@ -95,9 +95,10 @@ def test_an_unreachable_database_is_named_without_the_password(tmp_path: Path) -
             assert node.running.wait(60) == ExitCode.STORE_UNREACHABLE, node.last_output()
             assert f"cannot use PostgreSQL at {address}" in node.last_output()
             assert "hunter2" not in node.last_output()
-    shown = InnerCli({"DECUBE_STORE_BACKEND": "postgres", "DECUBE_STORE_URL": url})(
-        "config", "show"
+    cli = InnerCli(
+        {"DECUBE_STORE_BACKEND": "postgres", "DECUBE_STORE_URL": url}, reason="it needs no server"
     )
+    shown = cli("config", "show")
     assert "postgres" in shown.stdout
     assert "hunter2" not in shown.stdout + shown.stderr
 
@@ -111,7 +112,9 @@ def test_an_unreachable_database_is_named_without_the_password(tmp_path: Path) -
     ],
 )
 def test_a_malformed_url_is_not_quoted(url: str) -> None:
-    cli = InnerCli({"DECUBE_STORE_BACKEND": "postgres", "DECUBE_STORE_URL": url})
+    cli = InnerCli(
+        {"DECUBE_STORE_BACKEND": "postgres", "DECUBE_STORE_URL": url}, reason="it needs no server"
+    )
     done = cli("config", "show")
     assert done.returncode != 0
     assert "store.url" in done.stderr
@@ -162,6 +165,28 @@ async def test_each_sslmode_verifies_what_it_does_in_libpq() -> None:
         }.items():
             found = await failure(given)
             assert cause in found if cause else not found, f"{given}: {found}"
+
+
+def test_a_new_server_verifies_a_database_that_is_not_on_loopback(tmp_path: Path) -> None:
+    """Without `sslmode` it accepted any server, also without encryption."""
+
+    def failed_start(url: str) -> str:
+        with PostgresNode(tmp_path, url) as node:
+            node.start()
+            assert node.running.wait(60) != 0, node.last_output()
+            return node.last_output()
+
+    with quick_postgres() as server:
+        url = server.url.replace("127.0.0.1", "db.test") + "?hostaddr=127.0.0.1"
+        assert "turn on TLS in PostgreSQL" in failed_start(url)
+        ca, own = certificate(server, "ca"), certificate(server, "db.test", "ca")
+        server.settings |= {"ssl": "on", "ssl_cert_file": f"{own}.crt"}
+        server.settings |= {"ssl_key_file": f"{own}.key"}
+        server.kill()
+        server.start()
+        assert "its CA with sslrootcert=FILE" in failed_start(url)
+        with PostgresNode(tmp_path, f"{url}&sslrootcert={ca}.crt") as node:
+            node.ensure_started()
 
 
 @pytest.mark.slow

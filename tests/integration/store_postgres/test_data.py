@@ -11,6 +11,7 @@ from tests.support.etcd_clusters.checked_load import call
 from tests.support.node import NodeProcess
 from tests.support.store.backends import embedded, serving
 from tests.support.store.postgres import PostgresNode
+from tests.support.users import logged_in, turn_on_access_control
 from tools.migration_command import Migrating
 
 from decube.kit.exit_codes import ExitCode
@@ -24,7 +25,10 @@ KEYS: Final = 300
 
 
 def cli_of(node: NodeProcess) -> InnerCli:
-    return InnerCli({"DECUBE_ADDRESS": f"http://{node.rest_address}"})
+    return InnerCli(
+        {"DECUBE_ADDRESS": f"http://{node.rest_address}"},
+        reason="it only adds a key to those that move",
+    )
 
 
 def revision_of(node: NodeProcess) -> int:
@@ -55,30 +59,32 @@ def test_a_snapshot_is_restored_into_an_empty_database_and_into_a_directory(
     location = tmp_path / "snapshots"
     with PostgresNode(tmp_path, postgres.url, DECUBE_SNAPSHOT_LOCATION=str(location)) as old:
         old.ensure_started()
-        assert cli_of(old)("pods", "create", "web").returncode == 0
-        assert cli_of(old)("snapshots", "create").returncode == 0
+        turn_on_access_control(old)
+        logged_in(old, "edit").succeed("pods", "create", "web")
+        logged_in(old, "edit").succeed("snapshots", "create")
         revision = revision_of(old)
         old.stop()  # It then records its position, which it otherwise does every 2 seconds.
     (config := tmp_path / "config.yaml").write_text(
         json.dumps({"store": {"backend": "postgres", "url": postgres.url}})
     )
     restore = ("snapshots", "restore", "--from", str(location))
-    assert "the store is not empty" in InnerCli({})(*restore, "--config", str(config)).stderr
+    owner = InnerCli(reason="`restore --from` works on the server's files")
+    assert "the store is not empty" in owner(*restore, "--config", str(config)).stderr
 
     postgres.reset_database()
-    assert InnerCli({})(*restore, "--config", str(config), "--dry-run").returncode == 0
+    assert owner(*restore, "--config", str(config), "--dry-run").returncode == 0
     with PostgresNode(tmp_path, postgres.url) as old:
         old.start()
         assert old.running.wait(60) == ExitCode.STORE_MISSING, old.last_output()
 
-    done = InnerCli({})(*restore, "--config", str(config))
+    done = owner(*restore, "--config", str(config))
     assert done.returncode == 0, done.stderr
-    done = InnerCli({})(*restore, "--data-dir", str(tmp_path / "embedded" / "data"))
+    done = owner(*restore, "--data-dir", str(tmp_path / "embedded" / "data"))
     assert done.returncode == 0, done.stderr
     for node in (PostgresNode(tmp_path / "new", postgres.url), NodeProcess(tmp_path / "embedded")):
         with node:
             node.ensure_started()
-            assert cli_of(node)("pods", "get", "web").returncode == 0
+            logged_in(node, "view").succeed("pods", "get", "web")
             assert revision_of(node) > revision + 900_000_000
 
 

@@ -108,7 +108,10 @@ async def test_a_write_survives_a_crash_although_synchronous_commit_is_off() -> 
 async def test_a_database_that_went_back_is_not_used_until_that_is_accepted(tmp_path: Path) -> None:
     with quick_postgres() as server, PostgresNode(tmp_path, server.url) as node:
         node.ensure_started()
-        cli = InnerCli({"DECUBE_ADDRESS": f"http://{node.rest_address}"})
+        cli = InnerCli(
+            {"DECUBE_ADDRESS": f"http://{node.rest_address}"},
+            reason="it only makes writes that the database loses",
+        )
         assert cli("pods", "create", "kept").returncode == 0
         with quick_postgres(origin=server) as backup:
             assert cli("pods", "create", "lost").returncode == 0
@@ -142,7 +145,11 @@ def test_a_server_is_unhealthy_while_the_database_rejects_writes(
     postgres: Postgres, tmp_path: Path
 ) -> None:
     def health() -> str:
-        done = InnerCli({"DECUBE_NODE_DATA_DIR": str(tmp_path / "data")})("health")
+        cli = InnerCli(
+            {"DECUBE_NODE_DATA_DIR": str(tmp_path / "data")},
+            reason="a probe runs on the server's machine",
+        )
+        done = cli("health")
         return done.stdout + done.stderr
 
     with PostgresNode(tmp_path, postgres.url) as node:
@@ -195,7 +202,11 @@ async def test_a_second_restore_is_found_by_all_and_reuses_no_revision(tmp_path:
 
 def test_a_restarted_server_rejects_an_older_database_and_an_empty_one(tmp_path: Path) -> None:
     def health() -> str:
-        done = InnerCli({"DECUBE_NODE_DATA_DIR": str(tmp_path / "data")})("health")
+        owner = InnerCli(
+            {"DECUBE_NODE_DATA_DIR": str(tmp_path / "data")},
+            reason="a probe runs on the server's machine",
+        )
+        done = owner("health")
         return done.stdout + done.stderr
 
     def failure() -> str:
@@ -206,7 +217,10 @@ def test_a_restarted_server_rejects_an_older_database_and_an_empty_one(tmp_path:
 
     with quick_postgres() as server, PostgresNode(tmp_path, server.url) as node:
         node.ensure_started()
-        cli = InnerCli({"DECUBE_ADDRESS": f"http://{node.rest_address}"})
+        cli = InnerCli(
+            {"DECUBE_ADDRESS": f"http://{node.rest_address}"},
+            reason="it only makes writes that the database loses",
+        )
         with quick_postgres(origin=server) as backup:
             assert cli("pods", "create", "lost").returncode == 0
             node.stop()

@@ -4,16 +4,22 @@ from __future__ import annotations
 
 import json
 import shutil
+import subprocess
 import sys
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import pytest
+import yaml
 from tests.support.etcd_clusters.growing_cluster import WAIT_S_MAX, growing_cluster
 from tests.support.store.postgres import quick_postgres
+from tests.support.tools import require
 from tests.support.waiting import wait_until
 from tools.postgres import PASSWORD
 
+from decube.client.rest import RestClient
+from decube.client.servers import read_connection_details
 from decube.installation.local_server import LocalServer
 from decube.installation.server_list import read_server_state
 from decube.kit.exit_codes import ExitCode
@@ -30,7 +36,8 @@ pytestmark = pytest.mark.timeout(900)
 def use_new_database(cluster: GrowingCluster, resources: ExitStack) -> None:
     postgres = quick_postgres()
     postgres.host = cluster.test_host
-    store = json.dumps({"backend": "postgres", "url": resources.enter_context(postgres).url})
+    url = f"{resources.enter_context(postgres).url}?sslmode=disable"
+    store = json.dumps({"backend": "postgres", "url": url})
     config = cluster.first.config
     config.write_text(config.read_text().replace("{backend: auto}", store))
 
@@ -42,7 +49,7 @@ def two_servers(directory: Path) -> Iterator[GrowingCluster]:
         growing_cluster(directory, lambda new: use_new_database(new, resources)) as cluster,
     ):
         cluster.write(cluster.first)
-        second = cluster.add_machine()
+        second = cluster.add_machine(reason="it joins")
         second.command.insert(0, sys.executable)  # It executes its command line again.
         assert not cluster.join(second).waits_for
         second.start()
@@ -65,12 +72,14 @@ def test_a_second_server_serves_at_once_and_outlives_the_first(tmp_path: Path) -
         assert second.run("kv", "put", "colour", "blue")[0] == 0
         assert "blue" in first.run("kv", "get", "colour")[1]
 
+        owner = RestClient(f"unix:{first.data}/rest.sock", 30)
+        wait_until(lambda: len(read_connection_details(owner)["servers"]) == 2, "both are listed")
+        admin = first.log_in("cluster-admin")
         first.cut_power()
         check_writes(cluster, second)
-        with second.network.entered():
-            code, output = second.run("nodes", "retire", first.name, "--yes")
-        assert code == 0, output
-        assert "credentials of store.url" in output
+        done = replace(admin, network=second.network)("nodes", "retire", first.name, "--yes")
+        assert done.returncode == 0, done.stderr
+        assert "credentials of store.url" in done.stdout + done.stderr
         assert not LocalServer(second.data).restarts_in_turn()
         first.start()
         assert first.running.wait(WAIT_S_MAX) == 2
@@ -91,7 +100,7 @@ def test_another_first_server_starts_only_in_place_of_the_earlier_ones(tmp_path:
 
     with two_servers(tmp_path) as cluster:
         first, second = cluster.servers
-        new = cluster.add_machine()
+        new = cluster.add_machine(reason="it joins")
         shutil.copy(first.config, new.config)
         assert "decube join" in failure(new, 2)
         first.stop()
@@ -115,6 +124,30 @@ def test_another_first_server_starts_only_in_place_of_the_earlier_ones(tmp_path:
         second.start()
         second.wait_for_health()
         check_writes(cluster, new, second)
+
+
+@pytest.mark.slow
+def test_a_server_that_has_lost_the_database_is_not_replaced(tmp_path: Path) -> None:
+    """During a failover, the database looked like that of a cluster without servers."""
+    with two_servers(tmp_path) as cluster:
+        first, second = cluster.servers
+        url = yaml.safe_load(first.config.read_text())["store"]["url"]
+        query = "SELECT encode(head, 'escape') FROM decube.keys"
+        psql = [require("postgres").with_name("psql"), "-XAt", "--command", query, url]
+        wait_until(
+            lambda: f"/{second.host}:2379" in subprocess.check_output(psql, text=True),
+            "its address is stored",
+        )
+        new = cluster.add_machine(reason="it joins")
+        shutil.copy(first.config, new.config)
+        shutil.copy(first.data / "cluster-secret.key", new.data)
+        first.cut_power()
+        second.network.cut_to([cluster.test_host])
+        new.start()
+        assert new.running.wait(WAIT_S_MAX) == 2, new.last_output()
+        assert f"another server is running at {second.host}:2379" in new.last_output()
+        second.network.heal()
+        check_writes(cluster, second)
 
 
 @pytest.mark.slow
@@ -170,3 +203,8 @@ def test_an_embedded_server_moves_only_to_a_database_with_its_data(tmp_path: Pat
         first.start()
         assert first.running.wait(WAIT_S_MAX) == 2
         assert "the data of this server is in PostgreSQL" in first.last_output()
+        first.kill()
+        first.config.write_text(embedded.replace("backend: auto", "backend: embedded"))
+        first.start()
+        assert first.running.wait(WAIT_S_MAX) == ExitCode.STORE_MISSING
+        assert "has moved from the backend embedded to postgres" in first.last_output()

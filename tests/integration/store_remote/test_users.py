@@ -15,6 +15,7 @@ from tests.support.node import EtcdProcess, NodeProcess, ServerProcess
 from tests.support.pb.etcd.rpc_pb2_grpc import AuthStub, KVStub
 from tests.support.peers import PATIENT_ETCDCTL, peer
 from tests.support.store.backends import when_available
+from tests.support.users import logged_in, turn_on_access_control
 from tests.support.waiting import WAIT_S_MAX, pause, wait_until
 
 from decube.kit.errors import Denied, Unauthenticated, Unavailable
@@ -254,15 +255,16 @@ def test_a_server_uses_the_user_of_its_settings(
     node = NodeProcess(directory, **settings)
     servers.append(node)
     node.ensure_started()
-    cli = Cli({"DECUBE_ADDRESS": node.rest_address})
+    turn_on_access_control(node)
+    cli = logged_in(node, "edit")
     assert cli("pods", "create", "web").returncode == 0
     etcdctl_as_root(address, "user", "delete", "alice")
     wait_until(lambda: "does not accept the user" in cli("status").stdout, "the status says why")
     assert node.stop() == 0
-    shown = Cli(settings)("config", "show")
+    shown = Cli(settings, reason="it needs no server")("config", "show")
     assert ALICE.password not in node.last_output() + shown.stdout
 
     wrong = {"DECUBE_NODE_DATA_DIR": str(directory), "DECUBE_STORE_PASSWORD": "guess"}
-    rejected = Cli({**settings, **wrong})("up")
+    rejected = Cli({**settings, **wrong}, reason="it starts a server")("up")
     assert rejected.returncode == 10
     assert "invalid user ID or password" in rejected.stderr

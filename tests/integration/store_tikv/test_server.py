@@ -44,7 +44,10 @@ def server(cluster: TikvStandIn, tmp_path: Path) -> Iterator[TikvNode]:
 
 async def test_data_moves_to_a_cluster_and_back_with_one_command(server: TikvNode) -> None:
     """The alarm that makes the source read-only had no effect here."""
-    cli = InnerCli({"DECUBE_ADDRESS": f"http://{server.rest_address}"})
+    cli = InnerCli(
+        {"DECUBE_ADDRESS": f"http://{server.rest_address}"},
+        reason="it only adds a key to those that move",
+    )
     async with embedded() as first, serving(first) as source, embedded() as last:
         await fill(source, KEYS)
         expected = await contents(source)

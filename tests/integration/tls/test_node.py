@@ -109,12 +109,12 @@ def test_errors_about_the_ca_name_the_next_step(
             "",
         ),
     ):
-        done = Cli()("status", *arguments)
+        done = Cli(reason="it is about the handshake, which precedes a login")("status", *arguments)
         assert done.returncode == code, done.stderr
         assert reason in done.stderr
         assert hint in done.stderr
         assert "Traceback" not in done.stderr
-    inspected = Cli()("certs", "inspect", node.rest_address, "-o", "json")
+    inspected = Cli(reason="it needs no login")("certs", "inspect", node.rest_address, "-o", "json")
     assert json.loads(inspected.stdout)[0]["subject"] == "CN=server"
 
 
@@ -184,7 +184,7 @@ def rejected(tmp_path: Path) -> Iterator[Callable[..., str]]:
             "DECUBE_SECURITY_KEY_FILE": str(pair.key_file),
             **settings,
         }
-        done = Cli(environment)("up")
+        done = Cli(environment, reason="it starts a server")("up")
         assert done.returncode == 27, done.stderr
         assert "Traceback" not in done.stderr
         assert "decube certs" in done.stderr.splitlines()[1]

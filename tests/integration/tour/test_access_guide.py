@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.cli import COMMAND_SECONDS_MAX, Cli
 from tests.support.node import DECUBE
+from tests.support.users import laptop_beside
 
 if TYPE_CHECKING:
     from tests.support.node import NodeProcess
@@ -38,8 +39,13 @@ def commands(section: str) -> list[list[list[str]]]:
 def test_a_team_of_three_protects_its_server(node: NodeProcess, tmp_path: Path) -> None:
     node.ensure_started()
     environment = {"DECUBE_ADDRESS": node.rest_address}
-    ada, bob, eve = (
-        Cli({**environment, "XDG_CONFIG_HOME": str(tmp_path / name)}) for name in ("a", "b", "e")
+    ada = Cli(
+        {**environment, "XDG_CONFIG_HOME": str(tmp_path / "ada")},
+        reason="only the owner of a server can turn on access control",
+    )
+    bob, eve, stranger = (
+        laptop_beside(node, tmp_path / name).with_variables(**environment)
+        for name in ("bob", "eve", "stranger")
     )
     [[init], invitations, [login, *checks]] = commands("Protect a server for a team")
     assert ada(*init).returncode == 0
@@ -52,7 +58,7 @@ def test_a_team_of_three_protects_its_server(node: NodeProcess, tmp_path: Path) 
     assert bob("pods", "create", "a").returncode == 0
     assert eve("pods", "list", "-o", "name").stdout == "pod/a\n"
     assert eve("pods", "delete", "a").returncode == 11
-    assert Cli(environment)("pods", "list").returncode == 10
+    assert stranger("pods", "list").returncode == 10
 
     for section, expected in (("Roles", "eve"), ("Tokens", "decube_http_requests_total")):
         [script] = blocks_of(section)

@@ -32,17 +32,17 @@ class Site(NamedTuple):
     pebble: Pebble
     builder: Path
 
-    def open_terminal(self, guide: Guide) -> Terminal:
-        """Return a terminal on the server's machine, in a directory with a Dockerfile."""
-        machine = guide.add_machine("decube-compose", "kubectl", network=self.cluster.network)
+    def open_terminal(self, guide: Guide, role: str = "cluster-admin") -> Terminal:
+        """Return the terminal of a user, in a directory with a Dockerfile."""
+        tools = ("decube-compose", "kubectl")
+        machine = guide.add_laptop(self.cluster, role, *tools, network=self.cluster.network)
         Image(files={"www/index.html": b"hello"}).unpack(machine.home / "base")
         (machine.home / "Dockerfile").write_text(DOCKERFILE)
         (machine.home / "pebble.pem").write_text(self.pebble.root())
         (machine.programs / "buildah").symlink_to(self.builder)
         guide.placeholders["--agree-tos"] = shlex.join(self.pebble.options)
-        return machine.open_terminal(
-            KUBECONFIG=str(self.cluster.kubeconfig), DECUBE_BUILDER="buildah"
-        )
+        machine.terminal.run("export DECUBE_BUILDER=buildah")
+        return machine.terminal
 
     def guide_hosts(self) -> dict[str, str]:
         node = self.cluster.agents[0].machine
@@ -71,10 +71,12 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
 
 def test_the_guide_on_images(site: Site, tmp_path: Path) -> None:
     with Guide("images.md", tmp_path) as guide:
-        terminal = site.open_terminal(guide)
+        terminal = site.open_terminal(guide, "edit")
         guide.run("IMAGE=", terminal)
         site.cluster.wait_for_ready_pods("web")
-        terminal.run("kubectl create namespace shop --dry-run=client -o yaml | kubectl apply -f -")
+        site.cluster.objects.apply(
+            {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}
+        )
         terminal.run("buildah build -t web:1.2 . && buildah push web:1.2 docker-archive:web.tar")
         terminal.run("echo other > base/other && buildah build -t web:1.2 .")
         guide.run("decube images push web:1.2", terminal, {"[y/N]": "y"})
@@ -86,7 +88,10 @@ def test_the_guide_on_compose(site: Site, tmp_path: Path) -> None:
         terminal = site.open_terminal(guide)
         terminal.run(f"echo {shlex.quote(guide.text('name: shop'))} > compose.yaml")
         terminal.run("echo PASSWORD=first > .env")
-        assert "https://shop.example.com" in guide.run("decube https enable", terminal)
+        # In place of the command's question, which would lead to the public CA.
+        terminal.run(f"decube https enable {guide.placeholders['--agree-tos']}")
+        terminal.run("decube addons enable ingress")
+        assert "https://shop.example.com" in guide.run("decube deploy --domain", terminal)
         terminal.wait_for("curl -sS --cacert pebble.pem https://shop.example.com", "hello")
         terminal.run("echo changed > base/www/index.html")
         guide.placeholders["web -f"] = "web"  # It would not end.

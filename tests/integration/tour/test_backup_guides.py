@@ -27,10 +27,13 @@ GREETING = "decube kv get greeting"
 
 
 def test_backup(tmp_path: Path) -> None:
-    with Guide("backup.md", tmp_path, {"other": "10.0.0.2"}) as guide:
-        first = guide.add_machine("etcd 3.7", "etcdctl", "etcdutl")
-        second = guide.add_machine()
-        back_up_to_a_bucket(guide, first)
+    with Guide("snapshots.md", tmp_path, {"other": "10.0.0.2"}) as guide:
+        tools = ("etcd 3.7", "etcdctl", "etcdutl")
+        first = guide.add_machine(*tools, reason="it configures, stops and restores its server")
+        second = guide.add_machine(reason="it restores into the data directory of a server")
+        with Guide("backup.md", tmp_path) as entry:
+            set_a_bucket(entry, first)
+        restore_in_place(guide, first.terminal)
 
         second.terminal.run(
             "decube up --rest-address 10.0.0.2:8080 --set api.rest.allowed_hosts=other"
@@ -52,7 +55,7 @@ def test_backup(tmp_path: Path) -> None:
         restore_to_a_point_in_time(guide, second.terminal)
 
 
-def back_up_to_a_bucket(guide: Guide, machine: Machine) -> None:
+def set_a_bucket(guide: Guide, machine: Machine) -> None:
     terminal = machine.terminal
     terminal.run("moto_server -H 10.0.0.1 -p 9000")
     terminal.run(f"{BUCKET}; curl -fs -X PUT $AWS_ENDPOINT_URL/backups")
@@ -60,6 +63,10 @@ def back_up_to_a_bucket(guide: Guide, machine: Machine) -> None:
     terminal.run("decube up --config config.yaml --orchestrator")
     terminal.run("decube kv put greeting hello")
     guide.run("decube cluster-secret save", terminal)
+    guide.run("decube backups location set", terminal)
+
+
+def restore_in_place(guide: Guide, terminal: Terminal) -> None:
     guide.run("decube snapshots create", terminal)
     terminal.run("decube kv put greeting changed")
     (restore,) = guide.commands("decube snapshots restore before-upgrade")
@@ -98,7 +105,7 @@ def restore_to_a_point_in_time(guide: Guide, terminal: Terminal) -> None:
 
 def test_cluster_secret(tmp_path: Path) -> None:
     with Guide("cluster-secret.md", tmp_path) as guide:
-        machine = guide.add_machine()
+        machine = guide.add_machine(reason="it works on the files of the server, and restarts it")
         terminal = machine.terminal
         terminal.run("export DECUBE_SNAPSHOT_LOCATION=/srv/backups")
         terminal.run("decube up --orchestrator")
@@ -114,7 +121,7 @@ def test_cluster_secret(tmp_path: Path) -> None:
         assert rejected.code == 29
         found = re.search(r"--lost-secret (\w+)", rejected.output)
         assert found is not None, rejected.output
-        guide.placeholders |= {"5f0c1d2e": found[1], "s3://backups/prod": "/srv/backups"}
+        guide.placeholders |= {"5f0c1d2e": found[1], "/mnt/backups": "/srv/backups"}
         guide.run("decube up --lost-secret", terminal)
         terminal.stop()
 

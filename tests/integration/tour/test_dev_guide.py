@@ -26,17 +26,18 @@ def path_with_kubectl() -> str:
 def test_a_second_terminal_finds_the_cluster_and_ctrl_c_removes_it(tmp_path: Path) -> None:
     environment = {"XDG_STATE_HOME": str(tmp_path / "state"), "HOME": str(tmp_path)}
     start = shlex.split(guide_block("decube dev"))[1:]
-    network, second_terminal = LoopbackOnly(), InnerCli(environment)
-    with network.entered(), Cli(environment).start(*start, "--simulated") as dev:
+    developer = InnerCli(environment, reason="`decube dev` runs on the developer's own machine")
+    network = LoopbackOnly()
+    with network.entered(), developer.start(*start, "--simulated") as dev:
         network.close()
         banner = "".join(iter(dev.stdout.readline, "Stop: Ctrl-C\n"))
         assert "http://127.0.0.1:8080/\n" in banner, "only a terminal gets a code"
         assert "simulated: pods are reported as running" in banner
         for command, expected in guide_steps("$ decube health"):
-            done = second_terminal(*shlex.split(command)[1:])
+            done = developer(*shlex.split(command)[1:])
             assert is_like(expected, done.stdout), (command, done)
-        assert second_terminal("status").returncode == 0
-        again = Cli(environment)(*start, "--simulated")
+        assert developer("status").returncode == 0
+        again = developer.in_own_process()(*start, "--simulated")
         assert again.returncode == 20
         assert f"as process {dev.pid}" in again.stderr
         parts = descendants(dev.pid)
@@ -48,7 +49,8 @@ def test_a_second_terminal_finds_the_cluster_and_ctrl_c_removes_it(tmp_path: Pat
 
 def test_a_command_gets_a_temporary_cluster() -> None:
     [(command, expected)] = guide_steps("$ decube dev --temporary")
-    done = Cli({"PATH": path_with_kubectl()})(*shlex.split(command)[1:])
+    developer = Cli({"PATH": path_with_kubectl()}, reason="the command starts its own cluster")
+    done = developer(*shlex.split(command)[1:])
     assert (done.returncode, done.stdout, done.stderr) == (0, expected, "")
 
 

@@ -17,7 +17,9 @@ pytestmark = pytest.mark.slow
 
 def test_a_team_releases_and_history_names_its_members(tmp_path: Path) -> None:
     with Guide("example-runbooks.md", tmp_path) as guide:
-        machine = guide.add_machine("kubectl")
+        machine = guide.add_machine(
+            "kubectl", reason="the guide runs `decube dev` and makes its users"
+        )
         terminal = machine.terminal
         shutil.copytree(ROOT / "examples", machine.home / "examples")
         assert terminal.attempt("decube dev --simulated > dev.log 2>&1 &").code == 0

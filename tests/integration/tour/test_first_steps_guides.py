@@ -40,8 +40,8 @@ def test_first_application(tmp_path: Path) -> None:
         agent = Agent(cluster, containerd, "one", "127.0.0.1")
         agent.start()
         try:
-            machine = guide.add_machine(network=containerd.network)
-            terminal = machine.open_terminal(DECUBE_ADDRESS=cluster.rest_address)
+            machine = guide.add_laptop(cluster, "edit", network=containerd.network)
+            terminal = machine.terminal
             guide.placeholders["busybox:1.37"] = IMAGE
             deploy(guide, terminal)
             guide.run("decube port-forward", terminal)
@@ -53,7 +53,7 @@ def test_first_application(tmp_path: Path) -> None:
 
 def test_first_job_and_application_with_decube_dev(tmp_path: Path) -> None:
     with Guide("first-job.md", tmp_path) as guide:
-        terminal = guide.add_machine().terminal
+        terminal = guide.add_machine(reason="`decube dev` runs on the laptop").terminal
         terminal.run("decube dev --simulated")
         guide.run("cat > welcome.yaml", terminal)
         guide.run("decube jobs run welcome", terminal)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from tests.support.node import NodeProcess
 
 ROOT = Path(__file__).resolve().parents[3]
-GUIDE = ROOT / "docs/start/jobs.md"
+GUIDE = ROOT / "docs/guides/jobs.md"
 COMMAND_SECONDS_MAX = 60
 
 
@@ -55,11 +55,7 @@ def shell(node: NodeProcess, tmp_path: Path) -> Iterator[Callable[[str], str]]:
     executor.close()
 
 
-def test_the_jobs_of_the_guide_are_published_and_run(
-    shell: Callable[[str], str], tmp_path: Path
-) -> None:
-    """The second job of the guide had the name of the first one, so it was rejected."""
-    assert shell(block(GUIDE, "cat > hello.json")).endswith("\nAnn\n")
+def test_the_job_of_the_guide_is_published(shell: Callable[[str], str], tmp_path: Path) -> None:
     (tmp_path / "greet.yaml").write_text(block(GUIDE, "# greet.yaml"))
     described = shell(block(GUIDE, "decube jobs create -f greet.yaml"))
     assert "Greets somebody" in described

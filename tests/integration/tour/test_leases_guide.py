@@ -12,7 +12,7 @@ import pytest
 if TYPE_CHECKING:
     from tests.support.node import NodeProcess
 
-GUIDE = Path(__file__).resolve().parents[3] / "docs/start/leases.md"
+GUIDE = Path(__file__).resolve().parents[3] / "docs/guides/leases.md"
 COMMAND_SECONDS_MAX = 60
 
 

@@ -9,6 +9,7 @@ from tests.support.manual.guide import Guide
 from tests.support.manual.pages import ROOT
 from tests.support.nodes.agent import Agent, Cluster
 from tests.support.nodes.containerd import IMAGE, private_containerd
+from tests.support.users import as_owner
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -29,12 +30,19 @@ def test_applications(tmp_path: Path) -> None:
         agent = Agent(cluster, containerd, "one", "127.0.0.1")
         agent.start()
         try:
-            machine = guide.add_machine(network=containerd.network)
-            terminal = machine.open_terminal(DECUBE_ADDRESS=cluster.rest_address)
+            owner = as_owner(cluster, reason="users publish jobs only with access control")
+            owner.with_variables(DECUBE_ADDRESS=cluster.rest_address).succeed(
+                "access", "init", "--user", "first", "--yes"
+            )
+            machine = guide.add_laptop(cluster, "admin", network=containerd.network)
+            terminal = machine.terminal
             guide.placeholders["busybox:1.37"] = IMAGE
             (machine.home / "shop").mkdir()
-            for name in ("shop/web.yaml", "shop/report.yaml"):
-                (machine.home / name).write_text(guide.text(f"# {name}"))
+            first = Guide("first-application.md", tmp_path)
+            first.placeholders = guide.placeholders
+            write_manifest = first.commands("cat > web.yaml")[0]
+            terminal.run(write_manifest.replace("web.yaml", "shop/web.yaml"))
+            (machine.home / "shop/report.yaml").write_text(guide.text("# shop/report.yaml"))
             guide.run("decube apply", terminal)
             guide.run("decube rollout status", terminal)
             assert guide.run("decube logs", terminal).count("started") == 5
@@ -49,7 +57,7 @@ def test_applications(tmp_path: Path) -> None:
 def test_orchestrator(tmp_path: Path) -> None:
     """The guide used a namespace that it had not created."""
     with Guide("orchestrator.md", tmp_path) as guide:
-        machine = guide.add_machine("kubectl", "openssl")
+        machine = guide.add_machine("kubectl", "openssl", reason="the guide starts the server")
         terminal = machine.terminal
         guide.run("decube up", terminal)
         assert "successfully rolled out" in guide.run('eval "$(decube kubeconfig)"', terminal)
@@ -71,7 +79,7 @@ def test_orchestrator(tmp_path: Path) -> None:
 def test_mube(tmp_path: Path) -> None:
     """The guide used a namespace that it had not created."""
     with Guide("mube.md", tmp_path) as guide:
-        machine = guide.add_machine("kubectl", "openssl")
+        machine = guide.add_machine("kubectl", "openssl", reason="the guide starts the server")
         terminal = machine.terminal
         (machine.home / "configs").mkdir()
         nodes = "nodes: [{name: mube-1, ip: 10.0.0.9, port: 10250}]"
@@ -97,7 +105,7 @@ def give_ann_access(guide: Guide, machine: Machine) -> None:
 
 def test_troubleshooting(tmp_path: Path) -> None:
     with Guide("orchestrator-troubleshooting.md", tmp_path) as guide:
-        terminal = guide.add_machine("kubectl").terminal
+        terminal = guide.add_machine("kubectl", reason="it damages the store").terminal
         terminal.run("decube up")  # the orchestrator would guard these keys
         terminal.run("decube kv put /decube/kubernetes/core/nodes/worker-3 garbage")
         terminal.stop()
@@ -110,17 +118,15 @@ def test_troubleshooting(tmp_path: Path) -> None:
 
 
 def test_deploy(tmp_path: Path) -> None:
-    with Guide("deploy.md", tmp_path) as guide:
-        machine = guide.add_machine("kubectl")
+    with Guide("custom-installation.md", tmp_path) as guide:
+        machine = guide.add_laptop(guide.start_server(), "cluster-admin", "kubectl")
         (machine.home / "deploy").symlink_to(ROOT / "deploy")
-        machine.terminal.run("decube up --orchestrator")
-        machine.terminal.run('eval "$(decube kubeconfig)"')
         assert "created" in guide.run("kubectl apply", machine.terminal)
 
 
 def test_web_page(tmp_path: Path) -> None:
     with Guide("web.md", tmp_path) as guide:
-        terminal = guide.add_machine().terminal
-        terminal.run("decube up --orchestrator")
-        assert "code" in guide.run("decube login --web", terminal)
-        assert "<html" in terminal.run("curl -fsH 'Accept: text/html' http://localhost:8080/")
+        terminal = guide.add_laptop(guide.start_server(), "view").terminal
+        assert "https://10.0.0.1:8080/#/sign-in" in guide.run("decube login --web", terminal)
+        page = "--cacert ~/.config/decube/authorities/* https://10.0.0.1:8080/"
+        assert "<html" in terminal.run(f"curl -fsH 'Accept: text/html' {page}")

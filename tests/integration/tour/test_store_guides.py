@@ -24,7 +24,7 @@ UP = "decube up --config config.yaml"
 
 def test_replication(tmp_path: Path) -> None:
     with Guide("replication.md", tmp_path, {"node-1": "10.0.0.1", "node-2": "10.0.0.2"}) as guide:
-        machines = guide.add_machine(), guide.add_machine()
+        machines = [guide.add_machine(reason="it starts and stops its server") for _ in range(2)]
         first, second = (machine.terminal for machine in machines)
         settings = guide.text("node:")
         (machines[0].home / "config.yaml").write_text(settings)
@@ -61,7 +61,8 @@ def test_replication(tmp_path: Path) -> None:
 
 def test_migrate(tmp_path: Path) -> None:
     with Guide("from-etcd.md", tmp_path) as guide:
-        machines = [guide.add_machine("etcd 3.7", "etcdctl", "etcdutl") for _ in range(2)]
+        tools = ("etcd 3.7", "etcdctl", "etcdutl")
+        machines = [guide.add_machine(*tools, reason="it starts etcd or DeCube") for _ in range(2)]
         old, new = (machine.terminal for machine in machines)
         old.run(ETCD.format("http://10.0.0.1"))
         old.run("etcdctl --endpoints 10.0.0.1:2379 put /app/greeting hello")
@@ -126,7 +127,7 @@ def test_tikv(tmp_path: Path) -> None:
         TikvStandIn() as cluster,
         Guide("tikv.md", tmp_path) as guide,
     ):
-        machine = guide.add_machine(network=network)
+        machine = guide.add_machine(network=network, reason="it configures and starts two servers")
         guide.placeholders |= {
             "10.0.1.1:2379, 10.0.1.2:2379, 10.0.1.3:2379": cluster.address,
             "10.0.0.1": "127.0.0.1",
@@ -144,7 +145,7 @@ def test_tikv(tmp_path: Path) -> None:
 
 def test_large_stores(tmp_path: Path) -> None:
     with Guide("large-stores.md", tmp_path) as guide:
-        machine = guide.add_machine()
+        machine = guide.add_machine(reason="it changes the engine of its server")
         (machine.home / "config.yaml").write_text(guide.text("store:"))
         terminal = machine.terminal
         terminal.run("decube up")
@@ -157,7 +158,7 @@ def test_large_stores(tmp_path: Path) -> None:
 
 def test_etcd_programs(tmp_path: Path) -> None:
     with Guide("etcd-programs.md", tmp_path, {"db.internal": "127.0.0.1"}) as guide:
-        terminal = guide.add_machine("etcdctl").terminal
+        terminal = guide.add_machine("etcdctl", reason="the guide has users of etcd").terminal
         terminal.run("decube certs init && decube certs issue --name db --host db.internal")
         terminal.run(f"decube up {tls_options('db')}")
         passwords = {"assword": "secret"}
@@ -169,7 +170,7 @@ def test_etcd_programs(tmp_path: Path) -> None:
 
 def test_tls(tmp_path: Path) -> None:
     with Guide("tls.md", tmp_path) as guide:
-        machine = guide.add_machine("etcdctl")
+        machine = guide.add_machine("etcdctl", reason="the guide starts the server with its own CA")
         server, client = machine.terminal, machine.open_terminal()
         guide.run("decube certs init", server)
         assert "hello" in guide.run("export DECUBE_CACERT", client)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 ROOT = Path(__file__).resolve().parents[3]
 EXAMPLES = re.findall(
     r"^```python\n(.*?)^```$",
-    (ROOT / "docs/start/tables.md").read_text(),
+    (ROOT / "docs/guides/tables.md").read_text(),
     re.MULTILINE | re.DOTALL,
 )
 

@@ -17,7 +17,9 @@ pytestmark = pytest.mark.slow
 
 def test_a_release_is_built_approved_deployed_and_rolled_back(tmp_path: Path) -> None:
     with Guide("workflows.md", tmp_path) as guide:
-        machine = guide.add_machine()
+        machine = guide.add_machine(
+            reason="the guide starts the server and executors, and reads their files"
+        )
         terminal = machine.terminal
         shutil.copytree(ROOT / "examples", machine.home / "examples")
         terminal.run("decube up")

@@ -11,6 +11,7 @@ import pytest
 from tests.support.browser import accessibility_problems, browser
 from tests.support.cli import Cli
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -103,9 +104,8 @@ def page(tab: Page) -> Iterator[Page]:
 
 
 def decube(server: Orchestrator, *arguments: str) -> str:
-    done = Cli({"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)})(*arguments)
-    assert done.returncode == 0, done.stderr
-    return done.stdout.strip()
+    environment = {"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)}
+    return Cli(environment, reason="it prepares the page").succeed(*arguments).strip()
 
 
 def signed_in(chromium: Browser, server: Orchestrator, code: str) -> Page:
@@ -476,7 +476,8 @@ def test_a_namespace_is_deleted_only_by_its_name(server: Orchestrator, page: Pag
     go(page, "kubernetes/core/namespaces/-/old")
     press(page, "Delete…")
     assert page.get_by_role("button", name="Delete", exact=True).is_disabled()
-    page.keyboard.type("old\n")
+    page.keyboard.type("old")
+    press(page, "Delete")
     see(page, "It was deleted.")
 
 
@@ -500,17 +501,17 @@ def test_a_drain_waits_for_a_disruption_budget_and_can_be_stopped(
     see(page, "The disruption budget cache needs 1 healthy pods")
     assert accessibility_problems(page) == []
     press(page, "Stop")
-    see(page, "you stopped the drain")
+    see(page, "has cancelled it")
     press(page, "Close", "Drain…")
     page.get_by_label("Delete the emptyDir data of 1 pod").check()
     press(page, "Drain")
     page.get_by_text("Blocked", exact=True).wait_for()
+    page.reload()  # The leader runs the drain, so it outlasts the page.
     server.kubectl("delete", "pdb", "cache")
-    page.get_by_text("Drained.", exact=True).wait_for()
-    left = server.kubectl("get", "pods", "--field-selector=spec.nodeName=simulated-1", "-o", "name")
-    assert "logs-" in left
-    assert "cache-" not in left
-    press(page, "Close", "Uncordon")
+    on_node = ("get", "pods", "--field-selector=spec.nodeName=simulated-1", "-o", "name")
+    wait_until(lambda: "cache-" not in server.kubectl(*on_node), "the eviction")
+    assert "logs-" in server.kubectl(*on_node)
+    press(page, "Uncordon")
     see(page, "Uncordoned.")
 
 

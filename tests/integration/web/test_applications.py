@@ -26,7 +26,10 @@ def test_a_failed_deployment_is_shown_beside_the_running_revision(tmp_path: Path
     with Orchestrator(tmp_path) as server, browser() as chromium:
         server.ensure_started()
         variables = {"DECUBE_ADDRESS": server.rest_address, "HOME": str(tmp_path)}
-        cli = InnerCli(variables | {"PATH": str(require("decube-compose").parent)})
+        cli = InnerCli(
+            variables | {"PATH": str(require("decube-compose").parent)},
+            reason="it prepares the page",
+        )
         with server.simulated_nodes(1), visit(chromium, server.rest_address) as page:
             file.write_text(COMPOSE % "")
             assert cli("deploy", "-f", str(file)).returncode == 0
@@ -45,3 +48,5 @@ def test_a_failed_deployment_is_shown_beside_the_running_revision(tmp_path: Path
             assert accessibility_problems(page) == []
             page.get_by_role("link", name="shop").click()
             page.get_by_role("link", name="web", exact=True).wait_for()
+            page.get_by_text("shop does not survive the loss of simulated-0.").wait_for()
+            assert accessibility_problems(page) == []

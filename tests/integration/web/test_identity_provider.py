@@ -62,7 +62,10 @@ def protected(provider: OidcProvider, directory: Path) -> Iterator[Orchestrator]
     file = configured(provider, directory)
     with Orchestrator(directory, DECUBE_ACCESS_AUTHENTICATION_FILE=str(file)) as node:
         node.ensure_started()
-        cli = Cli({"DECUBE_ADDRESS": node.rest_address, "HOME": str(directory)})
+        cli = Cli(
+            {"DECUBE_ADDRESS": node.rest_address, "HOME": str(directory)},
+            reason="it prepares the users of the page",
+        )
         assert cli("access", "init", "--user", "root", "--yes").returncode == 0
         assert cli("access", "grant", "view", "--group", "sso:developers").returncode == 0
         assert cli("leases", "create", "worker-1", "--name", "leader").returncode == 0
@@ -187,6 +190,7 @@ async def test_an_edit_outlasts_a_restart_and_the_visit_to_the_provider(tmp_path
 
 async def test_a_secret_is_not_stored_for_the_visit_to_the_provider(tmp_path: Path) -> None:
     with oidc_provider(tmp_path) as provider, protected(provider, tmp_path) as node:
+        node.kubectl("create", "rolebinding", "edit", "--clusterrole=cluster-admin", "--user=ada")
         url = provider.redirect = f"http://{node.rest_address}/"
         async with visiting(f"{url}#/create", []) as page:
             await sign_in(page)
@@ -202,7 +206,10 @@ def test_an_unreachable_provider_is_a_problem_of_a_healthy_server(tmp_path: Path
     with oidc_provider(tmp_path) as provider:
         provider.status = 503
         with protected(provider, tmp_path) as node:
-            cli = Cli({"DECUBE_ADDRESS": node.rest_address, "HOME": str(tmp_path)})
+            cli = Cli(
+                {"DECUBE_ADDRESS": node.rest_address, "HOME": str(tmp_path)},
+                reason="it prepares the users of the page",
+            )
             created = cli("access", "tokens", "create", "eve", "--group", "sso:developers")
             url = f"http://{node.rest_address}/api/v1/problems"
             headers = {"Authorization": f"Bearer {created.stdout.strip()}"}

@@ -118,9 +118,8 @@ def name() -> str:
 
 def run(server: Orchestrator, *command: str) -> str:
     addresses = {"DECUBE_ADDRESS": server.rest_address, "DECUBE_ETCD_ADDRESS": server.etcd_address}
-    done = Cli({**addresses, "HOME": str(server.directory)})(*command)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
+    cli = Cli({**addresses, "HOME": str(server.directory)}, reason="it prepares the page")
+    return cli.succeed(*command)
 
 
 def token_of(server: Orchestrator, user: str) -> str:
@@ -200,10 +199,11 @@ def test_the_next_user_sees_nothing_of_the_last_and_can_choose_a_namespace(
     page.get_by_role("button", name="Sign out").click()
     page.get_by_role("main").get_by_role("link", name="Sign in").click()
     sign_in(page, token_of(server, "eve"))
-    page.get_by_text("enter a namespace").wait_for()
+    page.get_by_role("link", name="prices").wait_for()
     assert page.get_by_role("link", name="first").count() == 0
-    page.get_by_label("Namespace").fill(name)
-    page.keyboard.press("Enter")
+    go(page, f"{CONFIG_MAPS}?namespace=default")
+    page.get_by_role("alert").wait_for()
+    page.get_by_role("combobox", name="Namespace").select_option(name)
     page.get_by_role("link", name="prices").wait_for()
 
 
@@ -334,13 +334,15 @@ def test_an_edit_of_an_ended_session_returns_only_to_its_user(
     server: Orchestrator, tab: Page, name: str, *, is_same_user: bool
 ) -> None:
     """It was lost, and in another view the page closed without a question."""
+    for user in (name, f"{name}-other"):
+        run(server, "access", "grant", "edit", "--user", user, "-n", "default")
     tab.goto(f"http://{server.rest_address}/#/sign-in?back=%23/create")
     sign_in(tab, token_of(server, name))
     tab.locator(".cm-content").fill("half-written")
     run(server, "access", "tokens", "revoke", "--user", name)
     tab.get_by_role("main").get_by_role("link", name="Sign in").click()
     assert tab.evaluate(ASKS_BEFORE_CLOSING)
-    sign_in(tab, token_of(server, name if is_same_user else "eve"))
+    sign_in(tab, token_of(server, name if is_same_user else f"{name}-other"))
     tab.get_by_text("Signed in as").wait_for()
     expect(tab.locator(".cm-content")).to_have_text("half-written" if is_same_user else "")
     assert tab.evaluate(ASKS_BEFORE_CLOSING) == is_same_user
@@ -405,28 +407,10 @@ def test_a_double_click_starts_one_run(server: Orchestrator, page: Page, name: s
     go(page, f"#/runs/{run_id}")
     methods: list[str] = []
     page.on("request", lambda request: methods.append(request.method))
-    page.get_by_role("button", name="Run again").dblclick()
+    page.get_by_role("button", name="Run again").click()
+    page.get_by_role("dialog").get_by_role("button", name="Start").dblclick()
     page.get_by_role("region", name="Approval of ask").wait_for()
     assert methods.count("POST") == 1
-
-
-def test_a_viewer_is_not_offered_to_run_or_approve(
-    server: Orchestrator, tab: Page, name: str
-) -> None:
-    """The buttons were there, and the server denied them."""
-    publish_approval(server, name)
-    run_id = run(server, "jobs", "run", name).strip()
-    run(server, "access", "grant", "view", "--user", name)
-    tab.goto(f"http://{server.rest_address}/#/sign-in")
-    sign_in(tab, token_of(server, name))
-    tab.get_by_role("heading", name="Activity").wait_for()
-    with tab.expect_response(lambda response: "runs%2Freject" in response.url):
-        go(tab, f"#/runs/{run_id}")
-    for action in ("Approve", "Reject", "Cancel"):
-        assert not tab.get_by_role("button", name=action).count()
-    go(tab, f"#/jobs/{name}")
-    tab.get_by_text("do not allow running jobs").wait_for()
-    assert not tab.locator("form").get_by_role("button", name="Run").count()
 
 
 def test_a_revoked_token_ends_the_session_also_above_the_rate_limit(

@@ -20,9 +20,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
 
-    from playwright.sync_api import Browser, Page, Response
+    from playwright.sync_api import Browser, Page, Response, Route
 
     SignIn = Callable[[str, str], Page]
+    Publish = Callable[..., object]
 
 MARKUP = "<img src=x onerror=alert(1)>"
 RESTART = {
@@ -35,6 +36,7 @@ RESTART = {
 PURGE = {
     "name": "purge",
     "workflow_timeout_seconds": 3600,
+    "max_running": 0,  # Tests leave runs that await their approval.
     "env_vars": {"args": [{"name": "reason", "default": MARKUP}]},
     "steps": [
         {
@@ -87,7 +89,10 @@ class Teams:
 
     def __init__(self, server: Orchestrator) -> None:
         self.address = server.rest_address
-        self._cli = Cli({"DECUBE_ADDRESS": self.address, "HOME": str(server.directory)})
+        self._cli = Cli(
+            {"DECUBE_ADDRESS": self.address, "HOME": str(server.directory)},
+            reason="it prepares the teams of the page",
+        )
         self.decube("access", "init", "--user", "root", "--yes")
         groups = {"ada": "system:masters", "lea": "leads", "ed": "leads", "vic": "x", "otto": "x"}
         self.tokens = {user: self.token(user, "--group", group) for user, group in groups.items()}
@@ -102,12 +107,14 @@ class Teams:
             json.loads(self.decube("access", "tokens", "create", *words, "-o", "json"))["token"]
         )
 
-    def call(self, method: str, path: str, body: object = None) -> dict[str, Any]:
+    def call(
+        self, method: str, path: str, body: object = None, user: str = "ada"
+    ) -> dict[str, Any]:
         response = httpx.request(
             method,
             f"http://{self.address}/api/v1/{path}",
             json=body,
-            headers={"Authorization": f"Bearer {self.tokens['ada']}"},
+            headers={"Authorization": f"Bearer {self.tokens[user]}"},
             timeout=30,
         )
         assert response.is_success, response.text
@@ -177,6 +184,32 @@ def sign_in(teams: Teams, chromium: Browser) -> Iterator[SignIn]:
     assert problems == []
 
 
+@pytest.fixture
+def publish(teams: Teams) -> Iterator[Publish]:
+    """Return a function that publishes the job `shop/own` for one test."""
+    teams.call("POST", "jobs?namespace=shop", {"name": "own", "command": ["true"]})
+    yield lambda **job: teams.call("PUT", "jobs/own?namespace=shop", job)
+    teams.call("DELETE", "jobs/own?namespace=shop")
+
+
+def confirm(page: Page, action: str) -> None:
+    page.get_by_role("dialog").get_by_role("button", name=action, exact=True).click()
+
+
+def lose_response(page: Page, url: str, act: Callable[[], None]) -> dict[str, Any]:
+    """Let a request reach the server, and return the response that the page does not get."""
+    lost: list[dict[str, Any]] = []
+
+    def lose(route: Route) -> None:
+        lost.append(route.fetch().json())
+        route.abort()
+
+    page.route(url, lose, times=1)
+    act()
+    page.get_by_role("alert").get_by_text("The run may have started").wait_for()
+    return lost[0]
+
+
 def open_link(page: Page, name: str) -> None:
     page.get_by_role("link", name=name, exact=True).first.click()
 
@@ -210,9 +243,12 @@ def test_an_editor_runs_the_jobs_and_schedules_of_the_team(sign_in: SignIn) -> N
     open_link(page, "Schedules")
     page.get_by_role("button", name="Pause").click()
     page.get_by_role("button", name="Resume").click()
+    confirm(page, "Resume")
     page.get_by_role("button", name="Pause").wait_for()
-    page.get_by_role("button", name="Run now").click()
-    page.get_by_role("status").get_by_role("link").wait_for()
+    run_now = page.get_by_role("button", name="Run now")
+    first = lose_response(page, "**/trigger?*", run_now.click)
+    run_now.click()
+    page.get_by_role("status").get_by_role("link", name=first["id"]).wait_for()
     assert not page.get_by_role("alert").count()
 
 
@@ -222,7 +258,7 @@ def test_a_viewer_follows_a_run_and_has_no_buttons(teams: Teams, sign_in: SignIn
     page.get_by_role("log").wait_for()
     assert buttons_of(page) == []
     open_link(page, "shop/purge")
-    page.get_by_text("do not allow running").wait_for()
+    page.locator("form").get_by_text("vic may not").wait_for()
     assert not page.get_by_role("alert").count()
 
 
@@ -267,11 +303,11 @@ def test_an_administrator_filters_by_namespace_label_and_approval(
     page.get_by_label("Namespace").select_option(label="Global")
     expect_first_column(page, "backup")
     open_link(page, "Runs")
-    page.get_by_label("awaiting approval").check()
+    page.get_by_role("combobox", name="State").select_option("AWAITING_APPROVAL")
     page.get_by_role("row").filter(has_text=waiting).get_by_text("AWAITING_APPROVAL").wait_for()
     expect(page.get_by_text(plain)).to_be_hidden()
     assert accessibility_problems(page) == []
-    page.get_by_label("awaiting approval").uncheck()
+    page.get_by_role("combobox", name="State").select_option("")
     page.get_by_label("Label selector").fill("tier=web")
     page.keyboard.press("Enter")
     expect(page.get_by_text(waiting)).to_be_hidden()
@@ -304,9 +340,9 @@ def test_an_approval_takes_values_for_a_loop_that_can_be_restarted(sign_in: Sign
     open_link(page, "events")
     page.get_by_role("log").get_by_text("keeping 30 days of events").wait_for()
     page.get_by_role("button", name="Restart from this step").click()
-    page.get_by_role("dialog", name="Restart from purge?").get_by_role(
-        "button", name="Restart"
-    ).click()
+    plan = page.get_by_role("dialog", name="Restart from purge?")
+    plan.get_by_role("row", name="find keeps its result").wait_for()
+    confirm(page, "Restart")
     page.get_by_text("Retry of").wait_for()
     page.get_by_role("region", name="Steps").get_by_text("find", exact=True).click()
     page.get_by_text("Reused from").wait_for()
@@ -363,3 +399,140 @@ def test_the_runs_fit_a_window_of_1280_px(teams: Teams, sign_in: SignIn, view: s
     rows.get_by_text(run_id).wait_for()
     assert rows.evaluate("rows => rows.scrollWidth - rows.clientWidth") == 0
     teams.call("POST", f"runs/{run_id}/cancel")
+
+
+def test_a_form_sends_what_was_typed_once(sign_in: SignIn, publish: Publish) -> None:
+    """It dropped line breaks, blocked valid values, changed a choice, and started a second run."""
+    texts = [
+        {"name": "sql"},
+        {"name": "key", "secret": True, "pattern": "a\\nb"},
+        {"name": "word", "pattern": "[[:alpha:]]+"},
+    ]
+
+    def publish_with(*zones: str) -> None:
+        zone = {"name": "zone", "choices": zones, "default": zones[0]}
+        publish(command=["true"], env_vars={"args": [*texts, zone]})
+
+    publish_with("a", "b")
+    page = sign_in("ed", "jobs/shop/own")
+    run = page.locator("form").get_by_role("button", name="Run")
+    for name, text in (("sql", "-- all\nselect 1;\n"), ("key", "a\nb"), ("word", "a1")):
+        page.locator(f"[name={name}]").focus()
+        page.keyboard.insert_text(text)
+    page.get_by_text("Must match [[:alpha:]]+").wait_for()
+    run.click()
+    page.locator("label", has_text="word").get_by_role("alert").wait_for()
+    page.locator("[name=word]").fill("abc")
+    publish_with("b", "c")
+    page.get_by_text("This job was published again").wait_for()
+    expect(page.locator("[name=zone] :checked")).to_have_text("a (no longer a choice)")
+    assert accessibility_problems(page) == []
+    page.locator("[name=zone]").select_option("c")
+
+    first = lose_response(page, "**/runs?namespace=shop", run.click)["run"]
+    run.click()
+    page.wait_for_url(f"**/runs/{first['id']}")
+    assert first["arguments"] == {"sql": "-- all\nselect 1;\n", "word": "abc", "zone": "c"}
+
+
+def test_a_retry_asks_first_and_says_what_it_repeats(
+    teams: Teams, sign_in: SignIn, publish: Publish
+) -> None:
+    """A second click on "Cancel" started a run, and a retry repeated items without a word."""
+    items = {"items": ["good", "bad"], "parallel_max": 1}
+    loop = {"name": "each", "for_each": items, "command": ["sh", "-c", "test $ITEM = good"]}
+    tidy = {"name": "tidy", "needs": ["each"], "when": "always", "command": ["true"]}
+    publish(steps=[loop, tidy])
+    failed = teams.start("own")
+    page = sign_in("ed", f"runs/{failed}")
+    page.get_by_role("button", name="Retry from the failed step").click()
+    page.get_by_role("row", name="each runs again, also for 1 that succeeded: good").wait_for()
+    assert accessibility_problems(page) == []
+    retry = lose_response(page, "**/retry?*", lambda: confirm(page, "Retry"))["run"]["id"]
+    page.get_by_role("dialog").get_by_role("link", name=retry).wait_for()
+    confirm(page, "Retry")
+    page.wait_for_url(f"**/runs/{retry}")
+    open_link(page, failed)
+    expect(page.locator(".facts div", has_text="Retried as")).to_contain_text(retry)
+
+    waiting = teams.start("purge")
+    page.evaluate(f"location.hash = '#/runs/{waiting}'")
+    page.get_by_role("region", name="Approval of ask").wait_for()
+    page.get_by_role("button", name="Cancel").click()
+    page.get_by_role("button", name="Cancel").wait_for(state="detached")
+    page.get_by_role("button", name="Run again").wait_for()
+    page.mouse.down()
+    page.mouse.up()
+    page.get_by_role("dialog", name="Run shop/purge again?").wait_for()
+    assert "retried_as" not in teams.call("GET", f"runs/{waiting}")["run"]
+
+
+def test_a_second_click_does_not_approve_the_next_step(
+    teams: Teams, sign_in: SignIn, publish: Publish
+) -> None:
+    """Its form appeared in the place of the first one."""
+    ask = {"approval": {"groups": ["leads"]}}
+    publish(steps=[{"name": "one", **ask}, {"name": "two", "needs": ["one"], **ask}])
+    run_id = teams.start("own")
+    page = sign_in("lea", f"runs/{run_id}")
+    page.get_by_role("button", name="Approve").click()
+    page.get_by_role("region", name="Approval of two").get_by_role("button").first.wait_for()
+    expect(page.locator(".note:hover")).to_have_text("Step one: approved by lea.")
+    teams.call("POST", f"runs/{run_id}/cancel")
+
+
+def test_who_retries_a_run_is_not_offered_to_approve_it(teams: Teams, sign_in: SignIn) -> None:
+    """The first requester got the form, and then a denial."""
+    first = teams.call("POST", "runs?namespace=shop", {"job": "purge"}, user="ed")["run"]["id"]
+    teams.call("POST", f"runs/{first}/cancel")
+    wait_until(lambda: teams.call("GET", f"runs/{first}")["run"]["finished_at"], "it ended")
+    second = teams.call("POST", f"runs/{first}/retry")["run"]["id"]
+    page = sign_in("ed", f"runs/{second}")
+    page.get_by_text("a member of leads who did not request the run").wait_for()
+    assert buttons_of(page) == ["Cancel"]
+
+
+def test_a_member_outside_the_groups_of_a_job_gets_no_denied_button(
+    teams: Teams, sign_in: SignIn, publish: Publish
+) -> None:
+    """Only the button "Run" knew of groups, and Enter submitted the form without it."""
+    count = {"args": [{"name": "count", "type": "integer"}]}
+    publish(command=["true"], authorized_groups=["dba"], restrict_logs=True, env_vars=count)
+    name = "own-" + "long-" * 10 + "name"
+    schedule = {"name": name, "job": "own", "cron": "0 3 1 1 *", "paused": True}
+    teams.call("POST", "schedules?namespace=shop", schedule)
+    run_id = teams.start("own")
+    page = sign_in("ed", f"runs/{run_id}")
+    page.get_by_text("SUCCEEDED").wait_for()
+    page.get_by_text("ed may not read the logs").wait_for()
+    assert buttons_of(page) == []
+    open_link(page, "shop/own")
+    page.get_by_text("only members of dba may").wait_for()
+    page.get_by_label("count").press("Enter")
+    page.set_viewport_size({"width": 1280, "height": 720})
+    with page.expect_response(f"**/{name}/actions?*"):
+        open_link(page, "Schedules")
+    expect(page.get_by_role("button", name="Pause")).to_be_in_viewport(ratio=1)
+    assert buttons_of(page) == ["Run now", "Pause"]  # those of the other schedule
+    teams.call("DELETE", f"schedules/{name}?namespace=shop")
+
+    # A run that the user may not see is like one that does not exist.
+    hidden, absent = (
+        json.dumps(teams.call("GET", f"runs/{asked}/actions", user="otto")).replace(asked, "ID")
+        for asked in (run_id, "1" * 19)
+    )
+    assert json.loads(hidden)["allowed"] == []
+    assert hidden == absent
+
+
+def test_each_attempt_has_its_whole_log(teams: Teams, sign_in: SignIn, publish: Publish) -> None:
+    """Only the last 5,000 lines of the last attempt could be read."""
+    script = "n=${DECUBE_ATTEMPT##*[!0-9]}; echo attempt $n; seq 5001; echo end $n; exit 3"
+    publish(command=["sh", "-c", script], retries={"max": 1, "delay_seconds": 0})
+    page = sign_in("vic", f"runs/{teams.start('own')}")
+    page.get_by_role("log").get_by_text("end 2").wait_for()
+    page.get_by_label("Attempt").select_option(label="Attempt 1: FAILED")
+    page.get_by_role("log").get_by_text("end 1").wait_for()
+    with page.expect_download() as download:
+        page.get_by_role("button", name="Download").click()
+    assert download.value.path().read_text().startswith("attempt 1\n1\n2\n")

@@ -40,6 +40,10 @@ ANSWERS = {
     "why is my pod pending": "orchestrator-troubleshooting#a-pod-is-pending-or-keeps-crashing",
     "move from k3s": "from-kubernetes",
     "which ports to open": "installation#ports",
+    "my database when a machine dies": "databases#when-a-machine-dies",
+    "database migration": "schema-migrations",
+    "secret variable": "variables",
+    "get an email when something breaks": "alerts",
     # No section has all of these words.
     "pull from our private Artifactory registry": "nodes#registries",
 }
@@ -117,7 +121,7 @@ def test_everyday_questions_take_one_click_or_one_search(node: NodeProcess) -> N
 
 
 def test_the_command_gives_the_same_answers() -> None:
-    found = partial(InnerCli({}), "manual", "--search", "-o", "name")
+    found = partial(InnerCli(reason="it needs no server"), "manual", "--search", "-o", "name")
     assert {question: found(question).stdout.split()[0] for question in ANSWERS} == ANSWERS
 
 
@@ -168,14 +172,18 @@ def test_short_addresses_redirect_and_others_are_not_found(node: NodeProcess) ->
 
 def test_the_command_prints_the_address_of_the_servers_copy(node: NodeProcess) -> None:
     for address in (node.rest_address, f"unix:{node.directory}/data/rest.sock"):
-        done = InnerCli({"DECUBE_ADDRESS": address})("manual", "--url", "doctor#checks")
+        cli = InnerCli({"DECUBE_ADDRESS": address}, reason="the manual needs no login")
+        done = cli("manual", "--url", "doctor#checks")
         assert done.stdout == f"http://{node.rest_address}/manual/doctor.html#checks\n", done.stderr
 
 
 def test_doctor_links_to_the_manual_of_a_server_that_responds(tmp_path: Path) -> None:
     """A setting that weakens access control makes it warn, with a page in its remedy."""
     settings = {"DECUBE_ACCESS_INSECURE_OPEN_ROUTES": "true"}
-    cli = InnerCli({"HOME": str(tmp_path), **settings})
+    cli = InnerCli(
+        {"HOME": str(tmp_path), **settings},
+        reason="`doctor` checks the settings on the server's machine",
+    )
     doctor = partial(cli, "doctor", "--data-dir", f"{tmp_path}/data")
     with NodeProcess(tmp_path, **settings) as node:
         node.ensure_started()
@@ -186,3 +194,8 @@ def test_doctor_links_to_the_manual_of_a_server_that_responds(tmp_path: Path) ->
         assert json.loads(doctor("-o", "json").stdout)["manual"] == f"{manual}/doctor.html"
         assert node.stop() == 0
     assert "these checks: `decube manual doctor`\n" in doctor().stdout
+
+
+def test_a_former_name_redirects_to_its_page(node: NodeProcess) -> None:
+    status, headers, _ = fetch(node, "/manual/deploy.html")
+    assert (status, headers["location"]) == (307, "custom-installation.html")

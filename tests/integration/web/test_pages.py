@@ -12,6 +12,7 @@ from tests.support.browser import accessibility_problems, browser, checked, visi
 from tests.support.cli import Cli
 from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.users import logged_in
 
 from decube.kit.clock import SystemClock
 from decube.model.timestamps import rfc3339
@@ -70,8 +71,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
             ("leases", "create", "worker-1", "--name", "leader", "--ttl", "1h"),
             ("kv", "put", f"#{MARKUP}", '{"a": 1}'),
         ):
-            done = cli(*command)
-            assert done.returncode == 0, done.stderr
+            cli.succeed(*command)
         executor = ExecutorProcess(directory / "executor", opened.rest_address)
         with opened.simulated_nodes(2), closing(executor):
             executor.start()
@@ -82,8 +82,8 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
 
 
 def cli_of(server: Orchestrator) -> Cli:
-    environment = {"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)}
-    return Cli({**environment, "DECUBE_ETCD_ADDRESS": server.etcd_address})
+    addresses = {"DECUBE_ADDRESS": server.rest_address, "DECUBE_ETCD_ADDRESS": server.etcd_address}
+    return Cli({**addresses, "HOME": str(server.directory)}, reason="it prepares the page")
 
 
 @pytest.fixture(scope="module")
@@ -139,6 +139,7 @@ def test_every_page_shows_its_content_and_is_accessible(page: Page) -> None:
     contents = {
         "Overview": "2 of 2 ready",
         "Applications": "There are no applications.",
+        "Operations": "snapshot",
         "Pods": "web-",
         "Deployments": "2/2",
         "Services": "kubernetes",
@@ -430,7 +431,7 @@ def test_a_workflow_is_approved_and_shows_the_log_of_each_machine(
     graph.get_by_text("ask", exact=True).click()
     page.get_by_text("go", exact=True).wait_for()
     page.get_by_role("button", name="Retry from the failed step").click()
-    graph.get_by_text("build", exact=True).wait_for()
+    page.get_by_role("dialog").get_by_role("button", name="Retry").click()
     page.wait_for_url(lambda url: "step=" not in url)
     graph.get_by_text("build", exact=True).click()
     page.get_by_text("Reused from").wait_for()
@@ -543,7 +544,7 @@ def test_a_restore_names_what_is_lost(server: Orchestrator, page: Page) -> None:
     page.get_by_role("button", name="Restore…").first.click()
     assert "later changes will be lost" in page.get_by_role("alertdialog").inner_text()
     page.get_by_role("button", name="Replace all data").click()
-    page.get_by_text("All data is as in first").wait_for()
+    page.get_by_text("first is restored").wait_for()
     found = cli_of(server)("kv", "get", "late")
     assert "late" not in found.stdout
 
@@ -558,10 +559,10 @@ def test_a_deleted_snapshot_leaves_an_open_list(server: Orchestrator, page: Page
 
 
 def test_a_terminal_shows_the_same_overview(server: Orchestrator) -> None:
-    lines = cli_of(server)("top").stdout.splitlines()
+    lines = logged_in(server, "cluster-admin")("top").stdout.splitlines()
     assert lines[0].endswith(": healthy")
     assert "nodes: 2 of 2 ready" in lines
-    code, screen = cli_of(server).on_a_terminal("top", typed="\x03", after="Ctrl-C ends")
+    code, screen = logged_in(server, "view").on_a_terminal("top", typed="\x03", after="Ctrl-C ends")
     assert "healthy" in screen
     assert code == 130
 

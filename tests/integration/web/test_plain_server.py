@@ -16,7 +16,10 @@ def test_pods_of_the_tour_appear_without_kubernetes(tmp_path: Path) -> None:
     """Instead of them, the page showed errors about routes that do not exist."""
     with NodeProcess(tmp_path) as node, browser() as running:
         node.ensure_started()
-        cli = Cli({"DECUBE_ADDRESS": node.rest_address, "HOME": str(tmp_path)})
+        cli = Cli(
+            {"DECUBE_ADDRESS": node.rest_address, "HOME": str(tmp_path)},
+            reason="it is about a server without logins",
+        )
         assert cli("pods", "create", "web", "--status", "running").returncode == 0
         with visit(running, node.rest_address) as page:
             page.get_by_text("Healthy").wait_for()

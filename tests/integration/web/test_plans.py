@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING
 
 import pytest
@@ -9,10 +10,22 @@ from tests.support.browser import accessibility_problems, browser
 from tests.support.cli import InnerCli
 from tests.support.orchestrator.server import Orchestrator
 
+from decube.kube.local_volumes import (
+    VolumeDirectoryState,
+    local_volume_path_and_affinity,
+    new_local_volume_metadata,
+)
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from playwright.sync_api import Locator, Page
+
+CLAIM_SPEC = {
+    "accessModes": ["ReadWriteOnce"],
+    "resources": {"requests": {"storage": "1Mi"}},
+    "storageClassName": "",
+}
 
 
 @pytest.fixture(scope="module")
@@ -27,7 +40,10 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
 
 @pytest.fixture(scope="module")
 def page(server: Orchestrator) -> Iterator[Page]:
-    cli = InnerCli({"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)})
+    cli = InnerCli(
+        {"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)},
+        reason="only the owner can turn access control on",
+    )
     assert cli("access", "init", "--user", "ada", "--yes").returncode == 0
     code = cli("login", "--web", "-o", "name").stdout.strip()
     with browser() as chromium:
@@ -78,7 +94,7 @@ def test_a_plan_that_fails_does_not_block_a_deletion(server: Orchestrator, page:
     go(page, "core/configmaps/default/old")
     press(page, "Delete…")
     plan_with(page, "ConfigMap default/old")
-    page.route("**/change-plans", lambda route: route.abort(), times=1)
+    page.route("**/change-plans*", lambda route: route.abort(), times=1)
     press(page, "Cancel", "Delete…")
     plan_with(page, "There is no plan")
     press(page, "Delete")
@@ -92,4 +108,53 @@ def test_the_heading_counts_warnings(server: Orchestrator, page: Page) -> None:
     go(page, "core/serviceaccounts/kube-system/proxy")
     press(page, "Delete…")
     assert "next step: " in plan_with(page, "Plan: a safe change, with 1 warning").inner_text()
+    press(page, "Cancel")
+
+
+def create_bound_claim(server: Orchestrator, name: str) -> None:
+    metadata = new_local_volume_metadata("simulated-0", name, VolumeDirectoryState.PRESENT)
+    spec = {
+        **local_volume_path_and_affinity("simulated-0", name),
+        "accessModes": ["ReadWriteOnce"],
+        "capacity": {"storage": "1Mi"},
+        "persistentVolumeReclaimPolicy": "Delete",
+    }
+    items = [
+        {"kind": "PersistentVolume", "metadata": metadata, "spec": spec},
+        {"kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": CLAIM_SPEC},
+    ]
+    manifests = "".join(json.dumps({"apiVersion": "v1", **item}) for item in items)
+    server.kubectl("create", "-f", "-", given=manifests)
+    server.kubectl("wait", "--for=jsonpath={.status.phase}=Bound", f"pvc/{name}")
+
+
+def test_the_deletion_of_a_claim_names_who_uses_it(server: Orchestrator, page: Page) -> None:
+    create_bound_claim(server, "data")
+    used = {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}
+    server.kubectl("run", "db", "--image=db:1", f"--overrides={json.dumps({'spec': used})}")
+    go(page, "core/persistentvolumeclaims/default/data")
+    press(page, "Delete…")
+    shown = page.get_by_role("region", name="Bound claims").inner_text()
+    assert "data is used by pod/db; its files can be undeleted for 7 days" in shown
+    plan_with(page, "it can be undeleted for 7 days")
+    assert accessibility_problems(page) == []
+    press(page, "Cancel")
+
+
+def test_scaling_down_names_the_claims_that_go(server: Orchestrator, page: Page) -> None:
+    create_bound_claim(server, "data-queue-0")
+    labels = {"app": "queue"}
+    pod = {"containers": [{"name": "main", "image": "queue:1"}]}
+    spec = {
+        "selector": {"matchLabels": labels},
+        "template": {"metadata": {"labels": labels}, "spec": pod},
+        "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": CLAIM_SPEC}],
+        "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"},
+    }
+    item = {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "queue"}}
+    server.kubectl("create", "-f", "-", given=json.dumps({**item, "spec": spec}))
+    go(page, "apps/statefulsets/default/queue")
+    press(page, "Scale…")
+    page.get_by_label("Replicas", exact=True).fill("0")
+    assert "data-queue-0" in page.get_by_role("region", name="Bound claims").inner_text()
     press(page, "Cancel")

@@ -27,7 +27,8 @@ class Server(Orchestrator):
 
     def cli(self, *command: str) -> str:
         environment = {"DECUBE_ADDRESS": self.rest_address, "HOME": str(self.directory)}
-        done = InnerCli(environment)(*command)
+        cli = InnerCli(environment, reason="it prepares problems and the users who see them")
+        done = cli(*command)
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 

@@ -29,7 +29,10 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
 
 @pytest.fixture(scope="module")
 def page(server: Orchestrator) -> Iterator[Page]:
-    cli = Cli({"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)})
+    cli = Cli(
+        {"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)},
+        reason="only the owner can turn access control on",
+    )
     assert cli("access", "init", "--user", "ada", "--yes").returncode == 0
     code = cli("login", "--web", "-o", "name").stdout.strip()
     with browser() as chromium:
@@ -58,7 +61,7 @@ def post(page: Page, path: str, **body: object) -> Any:  # noqa: ANN401 - any JS
 
 
 def test_runs_before_the_newest_thousand_are_accounted_for(page: Page) -> None:
-    """They did not count as running, and their jobs seemed never to have run."""
+    """They did not count as running, could not be listed, and their jobs had no last run."""
     post(page, "api/v1/jobs", name="old", steps=[{"name": "ask", "approval": {"groups": ["ops"]}}])
     post(page, "api/v1/jobs", name="busy", command=["true"])
     post(page, "api/v1/runs", job="old")
@@ -68,7 +71,13 @@ def test_runs_before_the_newest_thousand_are_accounted_for(page: Page) -> None:
     expect(page.locator(".card", has_text="Job runs")).to_contain_text("1 running")
     go(page, "jobs")
     expect(page.get_by_role("row", name="busy")).to_contain_text("PENDING")
-    expect(page.get_by_role("row", name="old")).to_contain_text("not among the latest")
+    expect(page.get_by_role("row", name="old")).to_contain_text("AWAITING_APPROVAL")
+    go(page, "runs?q=old")
+    page.get_by_role("link", name="Older runs").click()
+    page.get_by_role("link", name="old", exact=True).wait_for()
+    page.get_by_role("combobox", name="State").select_option("RUNNING")
+    expect(page.get_by_role("link", name="Newest runs")).to_be_hidden()
+    page.get_by_role("link", name="old", exact=True).wait_for()
 
 
 def test_a_job_shows_the_warnings_of_its_publication(page: Page) -> None:
@@ -109,8 +118,8 @@ def test_the_calendar_shows_only_known_times(page: Page) -> None:
     go(page, "schedules")
     expect(page.locator(".calendar a")).to_have_text(
         [
-            "4 times, 09:00 to 09:03 four",
             "200 times, 00:00 to 03:19 (later times and days not shown) weekly",
+            "4 times, 09:00 to 09:03 four",
         ]
     )
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from tests.support.cli import Cli
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.users import with_token
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -25,7 +26,10 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
 
 @pytest.fixture(scope="module")
 def decube(server: Orchestrator) -> Cli:
-    cli = Cli({"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)})
+    cli = Cli(
+        {"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)},
+        reason="only the owner can turn access control on",
+    )
     assert cli("access", "init", "--user", "ada", "--yes").returncode == 0
     return cli
 
@@ -60,7 +64,7 @@ def session(server: Orchestrator, cli: Cli) -> str:
 def test_a_page_has_the_permissions_of_its_user(server: Orchestrator, decube: Cli) -> None:
     created = json.loads(decube("access", "tokens", "create", "eve", "-o", "json").stdout)
     assert decube("access", "grant", "view", "--user", "eve").returncode == 0
-    eve = session(server, Cli({**decube.environment, "DECUBE_TOKEN": created["token"]}))
+    eve = session(server, with_token(server, created["token"]))
     assert asked(server, "/api/v1/access/user", eve)[1]["user"] == "eve"
     assert asked(server, "/api/v1/live", eve)[0] == 200
     assert asked(server, "/kubernetes/api/v1/pods", eve)[0] == 200

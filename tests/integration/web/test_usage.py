@@ -19,7 +19,8 @@ def test_graphs_are_read_by_keyboard_and_last_logs_stay_text(tmp_path: Path) -> 
         usage = {"cpu": 0.25, "cpu_request": 0.1, "cpu_limit": 1, "memory": 2**26}
         server.monitoring("usage", {"samples": [sample(5, usage, volumes={"data": 4096})]})
         server.monitoring("deleted-pods", crashed_pod("web-1", "<b>no database</b>"))
-        cli = InnerCli({"DECUBE_ADDRESS": server.rest_address, "HOME": str(tmp_path)})
+        environment = {"DECUBE_ADDRESS": server.rest_address, "HOME": str(tmp_path)}
+        cli = InnerCli(environment, reason="it only signs the browser in")
         code = cli("login", "--web", "-o", "name").stdout.strip()
         page, root = running.new_page(), f"http://{server.rest_address}/#"
         with checked(page, server.rest_address):

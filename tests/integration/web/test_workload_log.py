@@ -99,7 +99,10 @@ def server(tmp_path: Path) -> Iterator[Orchestrator]:
 
 @pytest.fixture
 def page(server: Orchestrator) -> Iterator[Page]:
-    cli = Cli({"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)})
+    cli = Cli(
+        {"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)},
+        reason="it only signs the browser in",
+    )
     code = cli("login", "--web", "-o", "name").stdout.strip()
     with browser() as running, checked(tab := running.new_page(), server.rest_address):
         tab.goto(f"http://{server.rest_address}/#/sign-in?code={code}")
@@ -154,3 +157,27 @@ def test_the_log_of_a_pod_begins_when_its_container_starts(
         node.accept()
         node.write("db-0", 1, "first")
         page.get_by_role("log").get_by_text("first").wait_for()
+
+        # It stayed on the run before a restart.
+        node.start("db-0", restarts=1)
+        page.get_by_text("1 restart").wait_for()
+        assert node.accept()["tailLines"] == ["5000"]
+        node.write("db-0", 2, "second run")
+        page.get_by_role("log").get_by_text("second run").wait_for()
+        page.get_by_role("button", name="Download").click()
+        assert node.accept() == {"container": ["a"]}
+
+
+def test_the_log_of_a_pod_opens_on_its_failed_init_container(
+    server: Orchestrator, page: Page
+) -> None:
+    spec = {"nodeName": "one", "initContainers": [{"name": "migrate", "image": "a"}]}
+    server.kubectl("run", "app", "--image=a", f"--overrides={json.dumps({'spec': spec})}")
+    failed = {"name": "migrate", "state": {"terminated": {"exitCode": 1}}}
+    patch = json.dumps({"status": {"initContainerStatuses": [failed]}})
+    server.kubectl("patch", "pod", "app", "--subresource=status", "-p", patch)
+    with ExitStack() as stack:
+        node = Node(server, stack)
+        page.goto(f"http://{server.rest_address}/#/kubernetes/core/pods/default/app?tab=log")
+        page.get_by_role("log", name="Log of migrate").wait_for()
+        assert node.accept()["container"] == ["migrate"]

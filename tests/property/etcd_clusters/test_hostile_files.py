@@ -63,7 +63,7 @@ def test_a_changed_field_gives_a_valid_manifest_or_an_error(field: str, value: o
     content = json.dumps({**MANIFEST, field: value}).encode("utf-8", "surrogatepass")
     try:
         manifest = BACKUP_FORMAT.decode(ID, content)
-    except (Damaged, Unimplemented):
+    except Damaged, Unimplemented:
         return
     assert manifest.id == ID
     assert manifest.etcd_version.isprintable()
@@ -81,7 +81,7 @@ def test_a_changed_file_of_e2d_gives_its_database_or_an_error(
     length = data.draw(st.integers(1, 5000))
     try:
         found = b"".join(decode_e2d_snapshot(pieces(changed, length), CA_HASH))
-    except (Damaged, Denied):
+    except Damaged, Denied:
         return
     # A plain file has no checksum, except that of its first page.
     assert len(found) == len(sent(DATABASE))

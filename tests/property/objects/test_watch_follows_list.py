@@ -92,7 +92,7 @@ async def act(pods: Objects[Pod], verb: str, name: str, labels: dict[str, str]) 
             await pods.update(DEFAULT, name, relabelled)
         else:
             await pods.delete(DEFAULT, name)
-    except (AlreadyExists, NotFound):
+    except AlreadyExists, NotFound:
         pass
 
 

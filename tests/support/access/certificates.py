@@ -44,17 +44,19 @@ class TestCa:
         self.ca_file.write_bytes(issued.certificate)
         self._ca = issued.signer()
 
-    def issue(
+    def issue(  # noqa: PLR0913 - the fields of a certificate
         self,
         name: str,
         *hosts: str,
         begin: timedelta = timedelta(0),
         duration: timedelta = timedelta(days=20),
+        server: bool = True,
         client: bool = True,
         groups: Sequence[str] = (),
     ) -> Pair:
         """Issue a certificate for a server and optionally a client, by default for loopback."""
-        request = ca.LeafRequest(name, hosts or HOSTS, server=True, client=client, groups=groups)
+        names = (hosts or HOSTS) if server else ()
+        request = ca.LeafRequest(name, names, server=server, client=client, groups=groups)
         validity = ca.Validity(_now() + begin, duration)
         issued = ca.issue_certificate(self._ca, request, validity)
         pair = Pair(self.directory / f"{name}.pem", self.directory / f"{name}.key")

@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Final
 import grpc
 import httpx2
 from prometheus_client.parser import text_string_to_metric_families
-from tests.support.access.secured import owner_of, succeed
+from tests.support.access.secured import succeed
 from tests.support.network import floods
 from tests.support.pb.decube import decube_pb2_grpc
+from tests.support.users import as_owner
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.pb.decube import decube_pb2
@@ -45,7 +46,7 @@ class SignedInUser:
     """A user with a token and a role. Each request has a new connection."""
 
     def __init__(self, server: NodeProcess, name: str, role: str) -> None:
-        owner = owner_of(server)
+        owner = as_owner(server, reason="somebody has to create the first token")
         token = succeed(owner, "access", "tokens", "create", name).strip()
         succeed(owner, "access", "grant", role, "--user", name)
         self.authorization = f"Bearer {token}"

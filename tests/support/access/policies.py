@@ -42,7 +42,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from decube.kit.clock import Clock
-    from decube.objects.kind import Kind, T
+    from decube.model.metadata import Resource
+    from decube.objects.kind import Kind
     from decube.store.protocol import Store
 
 KINDS = {
@@ -60,7 +61,7 @@ class Access:
     store: Store
     authorizer: Authorizer
 
-    def objects(self, kind: Kind[T]) -> Objects[T]:
+    def objects[T: Resource](self, kind: Kind[T]) -> Objects[T]:
         """Return the stored objects of a kind."""
         unreadable = UnreadableRows(CollectorRegistry())
         return Objects(self.store, kind, unreadable, clock=SystemClock(), ids=SequentialIds())

@@ -32,12 +32,6 @@ def secure(server: NodeProcess) -> None:
     server.poll_interval_s = 0.1
 
 
-def owner_of(server: NodeProcess) -> Cli:
-    """Return the commands of the user who can read a server's data directory."""
-    home, data = server.directory / "home", server.environment["DECUBE_NODE_DATA_DIR"]
-    return InnerCli({"DECUBE_NODE_DATA_DIR": data, "XDG_CONFIG_HOME": str(home), "KUBECONFIG": ""})
-
-
 def succeed(cli: Cli, *arguments: str, typed: str = "") -> str:
     """Run a command that must succeed, and return its output."""
     result = cli(*arguments, typed=typed)
@@ -56,5 +50,6 @@ def laptop(home: Path) -> Cli:
     """Return the commands of a user who has nothing but an empty home directory."""
     nothing = str(home / "no-server")
     return InnerCli(
-        {"DECUBE_NODE_DATA_DIR": nothing, "XDG_CONFIG_HOME": str(home), "KUBECONFIG": ""}
+        {"DECUBE_NODE_DATA_DIR": nothing, "XDG_CONFIG_HOME": str(home), "KUBECONFIG": ""},
+        reason="this is a user's machine",
     )

@@ -44,5 +44,6 @@ class TlsNode(NodeProcess):
                 "DECUBE_ADDRESS": self.rest_address,
                 "DECUBE_CACERT": str(self.ca.ca_file),
                 **client_options,
-            }
+            },
+            reason="it is about certificates, with which a client needs no login",
         )

@@ -112,7 +112,7 @@ class CheckedLoad:
         while not self._stopped.wait(1 / _WRITES_PER_S_MAX):
             try:
                 client.work()
-            except (OSError, http.client.HTTPException, RejectedError):
+            except OSError, http.client.HTTPException, RejectedError:
                 continue
 
 

@@ -13,9 +13,11 @@ import threading
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any, Final
 
+from tests.support.access.secured import printed_login
 from tests.support.cli import InnerCli
 from tests.support.network.switch import Switch
 from tests.support.peers import etcd_of
+from tests.support.users import as_owner, laptop_beside
 from tests.support.waiting import wait_until
 from tools.servers import DECUBE, ServerProcess
 
@@ -51,6 +53,7 @@ class GrowingServer(ServerProcess):
 
     def __init__(self, name: str, directory: Path, network: MachineNetwork) -> None:
         self.name, self.network, self.host = name, network, network.address
+        self.directory = directory
         self.data, self.config = directory / "data", directory / "config.yaml"
         self.data.mkdir(parents=True)
         command = [str(DECUBE), "up", "--config", str(self.config)]
@@ -93,8 +96,21 @@ class GrowingServer(ServerProcess):
 
     def run(self, *arguments: str) -> tuple[int, str]:
         """Run a command as its owner. Returns the exit code and all output."""
-        done = InnerCli({"DECUBE_NODE_DATA_DIR": str(self.data), "KUBECONFIG": ""})(*arguments)
+        cli = InnerCli(
+            {"DECUBE_NODE_DATA_DIR": str(self.data), "KUBECONFIG": ""},
+            reason="these machines join, grow and restore a cluster from their files",
+        )
+        done = cli(*arguments)
         return done.returncode, done.stdout + done.stderr
+
+    def log_in(self, role: str) -> InnerCli:
+        """Return the commands of a new user with a role, who logs in at this server."""
+        owner = as_owner(self, reason="somebody has to create the first token")
+        user = f"{role}-user"
+        owner.succeed("access", "grant", role, "--user", user)
+        laptop = laptop_beside(self, self.directory / user)
+        laptop.succeed(*printed_login(owner, user))
+        return laptop
 
     def status(self) -> dict[str, Any]:
         """Return `decube cluster status`, empty if that does not respond."""
@@ -142,13 +158,13 @@ class GrowingCluster:
         self.written: dict[str, str] = {}
         """The `resourceVersion` of each ConfigMap whose creation was acknowledged."""
         self._numbers = itertools.count()
-        self.first = self.add_machine()
+        self.first = self.add_machine(reason="it is the first server")
         self.first.config.write_text(_CONFIGURATION)
         # It executes its command line again, so it cannot be a fork of the warm process.
         self.first.command.insert(0, sys.executable)
 
-    def add_machine(self) -> GrowingServer:
-        """Add an empty machine."""
+    def add_machine(self, *, reason: str) -> GrowingServer:  # noqa: ARG002 - for readers
+        """Add an empty machine, whose commands are its owner's. The `reason` says why."""
         name = f"m{len(self.servers) + 1}"
         self.servers.append(GrowingServer(name, self._directory / name, self._switch.add()))
         return self.servers[-1]
@@ -165,7 +181,7 @@ class GrowingCluster:
 
     def add_server(self, via: GrowingServer | None = None) -> GrowingServer:
         """Add a machine, join it and start it."""
-        server = self.add_machine()
+        server = self.add_machine(reason="it joins")
         self.join(server, via)
         server.start()
         return server

@@ -91,7 +91,8 @@ class ManagedMachine:
 
     def _run_in_process(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """Run a command without a process of its own, because waits repeat it."""
-        return InnerCli()("cluster", *arguments, "--config", str(self.config))
+        cli = InnerCli(reason="it asks the machine's manager")
+        return cli("cluster", *arguments, "--config", str(self.config))
 
     def wait_until_healthy(self) -> None:
         """Wait until this machine sees a healthy cluster whose members all respond."""
@@ -218,7 +219,7 @@ class ManagedMachine:
         """Return the state of etcd, None if it does not respond."""
         try:
             return self.call("maintenance/status")
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
 
     @property
@@ -252,7 +253,7 @@ class ManagedMachine:
             self.kill_manager()
         try:
             os.kill(self.etcd_pid, signal.SIGKILL)
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return
 
 

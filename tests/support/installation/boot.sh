@@ -1,6 +1,6 @@
 #!/bin/bash
 # Process 1 of a machine, in new namespaces: mounts its root and becomes systemd. See machines.py.
-# boot.sh NAME BASE_ROOT DISK MEDIA CGROUP_CONTROLLERS
+# boot.sh NAME BASE_ROOT DISK MEDIA CGROUP_CONTROLLERS [SHARED_DIRECTORY...]
 set -eu
 name=$1 base=$2 disk=$3 media=$4 controllers=$5
 root=$disk/root
@@ -13,6 +13,9 @@ for directory in containerd decube-containerd; do
   mount --bind "$disk/var/$directory" "var/lib/$directory" --mkdir
 done
 mount --bind -o ro "$media" media
+for shared in "${@:6}"; do
+  mount --bind -o ro --mkdir "$shared" ".$shared"
+done
 echo "$name" > etc/hostname
 echo "127.0.0.1 localhost $name" > etc/hosts
 : > etc/resolv.conf
@@ -38,6 +41,8 @@ fi
 mount -t tmpfs -o mode=755 run run
 mount -t tmpfs -o mode=755 dev dev
 cp -a /dev/{null,zero,full,random,urandom,tty} dev
+# The agent adds the loop devices that it gets. They detach themselves with this mount namespace.
+test ! -e /dev/loop-control || cp -a /dev/loop-control dev
 mount --mkdir -t devpts -o newinstance,ptmxmode=666 devpts dev/pts
 ln -s pts/ptmx dev/ptmx
 for unit in console-getty.service getty.target systemd-{binfmt,sysctl,pstore,modules-load,logind}.service timers.target; do

@@ -24,6 +24,8 @@ from tools.signals import restore_signals
 from decube.kit.ids import RandomIds
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from tests.support.network.switch import MachineNetwork
 
 _BOOT: Final = Path(__file__).with_name("boot.sh")
@@ -37,19 +39,29 @@ _ENVIRONMENT: Final = {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "
 class Lab:
     """Machines on one switch. Leaving the context removes them with their disks."""
 
-    def __init__(self, directory: Path, *, has_boot_ids: bool = False) -> None:
+    def __init__(
+        self, directory: Path, *, has_boot_ids: bool = False, root: str = "Debian root"
+    ) -> None:
         """With `has_boot_ids`, each boot has its own id, instead of that of the host's kernel."""
         self.directory = directory
         self.has_boot_ids = has_boot_ids
-        self.base_root = require("Debian root")
+        self.base_root = require(root)
+        self.cpu_weight = 1
+        """On a busy host, a machine gets as much CPU time as this many of the host's threads."""
+        self.shared: list[Path] = []
+        """Directories of the host that machines can read, at the same paths."""
         self.switch = Switch(_NETWORK)
         self.media = directory / "media"
         self.media.mkdir(parents=True, exist_ok=True)
         self.machines: list[Machine] = []
 
-    def add(self) -> Machine:
-        """Boot a blank machine."""
+    def add(self, files: Mapping[str, str] | None = None) -> Machine:
+        """Boot a blank machine, whose disk also has these texts by absolute path."""
         machine = Machine(self, f"m{len(self.machines) + 1}", self.switch.add())
+        for name, text in (files or {}).items():
+            file = self.directory / machine.name / "upper" / name.lstrip("/")
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(text)
         self.machines.append(machine)
         machine.boot()
         return machine
@@ -76,6 +88,7 @@ class Machine:
         self._cgroups = [path / f"lab-{os.getpid()}-{id(self):x}" for path in _hierarchies()]
         self._unshare: subprocess.Popen[bytes] | None = None
         self._init = 0
+        self._is_unplugged = False
 
     @property
     def is_on(self) -> bool:
@@ -106,18 +119,20 @@ class Machine:
 
     def boot(self) -> None:
         """Start the machine from its disk, and wait until systemd accepts commands."""
+        if self._is_unplugged:
+            self.network, self._is_unplugged = self._lab.switch.reset(self.network), False
         for name in ("upper", "work", "root", "var"):
             (self._disk / name).mkdir(parents=True, exist_ok=True)
         if self._lab.has_boot_ids:
             (self._disk / "boot-id").write_text(f"{RandomIds().uid()}\n")
         for cgroup in self._cgroups:
-            _create_cgroup(cgroup)
+            _create_cgroup(cgroup, self._lab.cpu_weight)
         controllers = " ".join(path.name for path in _hierarchies() if (path / "tasks").exists())
         boot = (_BOOT, self.name, self._lab.base_root, self._disk, self._lab.media, controllers)
         console = self._disk / "console"
         with self.network.entered(), console.open("wb") as output:
             self._unshare = process = subprocess.Popen(
-                ["unshare", *_NAMESPACES, "--kill-child", *boot],
+                ["unshare", *_NAMESPACES, "--kill-child", *boot, *self._lab.shared],
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
@@ -171,10 +186,17 @@ class Machine:
         if self._unshare.poll() is None:
             self._freeze_services()
             os.kill(self._init or self._unshare.pid, signal.SIGKILL)
-        self._unshare.wait()
+        wait_until(self._has_ended, f"{self.name} is off")
         self._unshare, self._init = None, 0
-        self.network = self._lab.switch.reset(self.network)
+        if not self._is_unplugged:
+            self.network = self._lab.switch.reset(self.network)
         wait_until(self._remove_cgroups, f"the processes of {self.name} have ended")
+
+    def die(self) -> None:
+        """Like `cut_power`, after which the lab's kernel would still respond to pings and SYNs."""
+        self.network.unplug()
+        self._is_unplugged = True
+        self.cut_power()
 
     def power_off(self) -> None:
         """Shut the machine down in order, and wait until it is off."""
@@ -195,6 +217,14 @@ class Machine:
                 with suppress(OSError):  # The service has ended.
                     for pid in Path(directory, "cgroup.procs").read_text().split():
                         os.kill(int(pid), signal.SIGSTOP)
+
+    def _has_ended(self) -> bool:
+        """With cgroup v1, a pod that is frozen for a copy dies only once it is thawed."""
+        for cgroup in self._cgroups:
+            for state in cgroup.glob("**/freezer.state"):
+                with suppress(OSError):
+                    state.write_text("THAWED")
+        return self._unshare is None or self._unshare.poll() is not None
 
     def _enter_cgroups(self) -> None:
         restore_signals()
@@ -217,8 +247,11 @@ def _hierarchies() -> list[Path]:
     return sorted(root for root in roots if not root.is_symlink())
 
 
-def _create_cgroup(cgroup: Path) -> None:
+def _create_cgroup(cgroup: Path, cpu_weight: int) -> None:
     cgroup.mkdir()
+    for name, of_thread in (("cpu.shares", 1024), ("cpu.weight", 100)):
+        if (cgroup / name).exists():
+            (cgroup / name).write_text(str(cpu_weight * of_thread))
     if cgroup.parent.name == "cpuset":
         for name in ("cpuset.cpus", "cpuset.mems"):
             (cgroup / name).write_text((cgroup.parent / name).read_text())

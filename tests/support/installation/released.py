@@ -14,14 +14,12 @@ from pathlib import Path
 
 from tests.support.installation.release import Release
 from tests.support.tools import ROOT, require
-from tools.compat.tree import require_history
 
 
 def build_released(commit: str, output: Path) -> Release:
     """Build a commit's release into a directory. The first time takes minutes."""
     require("go")
     require("micromamba")
-    require_history(commit)
     tree = ROOT / "target/released" / commit
     if not (core := tree / "src/decube/_native.abi3.so").exists():
         _unpack(commit, tree)

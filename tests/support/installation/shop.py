@@ -180,13 +180,20 @@ def write_postgres_root(base: Path, *more_programs: str) -> Path:
         programs / name for name in ("postgres", "initdb", "psql", "pg_isready", *more_programs)
     ]
     files += [programs.parent / "lib" / name for name in ("plpgsql.so", "dict_snowball.so")]
-    libraries = {library for file in files for library in _libraries_of(file)}
-    for file in (*files, *libraries):
-        (copy := base / file.relative_to("/")).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(file, copy)
+    for file in files:
+        copy_program(file, base)
     shared = Path("usr/share/postgresql", programs.parent.name)
     shutil.copytree("/" / shared, base / shared, ignore=shutil.ignore_patterns("man"))
     return programs
+
+
+def copy_program(program: Path, base: Path) -> None:
+    """Add a program with its libraries to the files of an image."""
+    # Only the cache leads to libraries outside of the usual directories.
+    for file in (program, *_libraries_of(program), Path("/etc/ld.so.cache")):
+        if not (copy := base / file.relative_to("/")).exists():
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(file, copy)
 
 
 def _write_source(source: Path, database_node: str) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
-from decube.containers.image_import import tar_archive
+from decube.cri.image_import import tar_archive
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -213,7 +213,7 @@ class Soak:
             with self._lab.switch.entered():
                 connection.request("GET", "/")
             return connection.getresponse().read().startswith(b"web-")
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return False
         finally:
             connection.close()

@@ -42,7 +42,7 @@ def _traced(script: str = ":") -> list[str]:
 def looping_workflow() -> dict[str, Any]:
     """Return a workflow that lists items, loops over them, asks for a value, and cleans up."""
     asked = [{"name": "ticket", "required": True}]
-    steps = [
+    steps: list[dict[str, Any]] = [
         {
             "name": "list",
             "outputs": ["ITEMS"],
@@ -72,6 +72,10 @@ def looping_workflow() -> dict[str, Any]:
         },
         {"name": "clean", "when": "always", "command": _traced()},
     ]
+    for step in steps:
+        if "command" in step:
+            # An assignment can die with its executor. By default, that step would end as LOST.
+            step["on_lost"] = "retry"
     return {"name": "looping", "env_vars": {"args": [{"name": "directory"}]}, "steps": steps}
 
 

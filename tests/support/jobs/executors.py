@@ -52,6 +52,7 @@ async def catch_up(store: Store, dispatcher: Dispatcher) -> None:
     """Wait until the caches and the queue of a dispatcher have all that was written."""
     revision = (await store.status()).revision
     await dispatcher.sessions.cache.wait_until(revision)
+    await dispatcher.known.cache.wait_until(revision)
     await dispatcher.runs.wait_until(revision)
     await dispatcher.queue.limits.jobs.wait_until(revision)
     await asyncio.sleep(0)  # The queue's task may wake after this one.

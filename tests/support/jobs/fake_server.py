@@ -86,7 +86,7 @@ class JobServer:
         self.address = ""
         self.lease_s = 30
         self.ttl_s = 0
-        """With 0, the fake is a server of release a9347073."""
+        """With 0, it is two thirds of the lease."""
         self.runs: dict[str, FakeRun] = {}
         # A new supervisor kills processes by their run id, also those of concurrent tests.
         self._run_ids = RunIdGenerator(SystemClock())
@@ -121,10 +121,10 @@ class JobServer:
         job: str = "job",
         **fields: Any,  # noqa: ANN401 - of a task
     ) -> FakeRun:
-        """Queue a run."""
+        """Queue a run, which by default starts again after a loss."""
         with self._changed:
             run_id = self._run_ids.new()
-            task = Task(command=command, **fields)
+            task = Task(command=command, **{"on_lost": "retry", **fields})
             run = FakeRun(run_id, task, environment or {}, secret_names, secret_files)
             self.runs[run_id] = run
             run.job = job
@@ -171,15 +171,16 @@ class JobServer:
             self._lose(name, kept)
             session = f"session-{len(self.registrations)}"
             self.sessions[session] = (name, seconds_since_boot() + self.lease_s)
+            ttl_s = self.ttl_s or self.lease_s * 2 // 3
             return Session(
-                session, self.lease_s, tuple(stop), takes_reports=True, ttl_seconds=self.ttl_s
+                session, self.lease_s, tuple(stop), takes_reports=True, ttl_seconds=ttl_s
             )
 
     def _lose(self, name: str, kept: set[AttemptId] | frozenset[AttemptId] = frozenset()) -> None:
         for run in self.runs.values():
             is_held = run.executor == name and run.state in ("ASSIGNED", "RUNNING")
             if is_held and AttemptId(run.id, run.attempt) not in kept:
-                policy = run.task.on_lost
+                policy = run.task.loss_policy
                 run.state = {"retry": "PENDING", "fail": "LOST", "keep": "RUNNING"}[policy]
 
     def _end_sessions(self) -> None:

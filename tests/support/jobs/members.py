@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
-from tests.support.cli import InnerCli
+from tests.support.users import with_token
 
 from decube.client.local_token import with_local_token
 from decube.client.rest import RestClient
@@ -22,7 +22,7 @@ class Member:
         self.rest = RestClient(node.rest_address, 30)
         self.rest.token = token
         self.call = self.rest.call
-        self.cli = InnerCli({"DECUBE_ADDRESS": node.rest_address, "DECUBE_TOKEN": token})
+        self.cli = with_token(node, token)
 
     def jobs(self, *arguments: str, typed: str = "", code: int = 0) -> str:
         """Run `decube jobs`, and return its output, or its errors if it must fail."""

@@ -88,8 +88,9 @@ class RealJobServer:
         parameters = [
             {"name": variable, "secret": variable in secret_names} for variable in variables
         ]
-        what = {"command": command} if command else {"image_name": "none"}
-        job = {"name": name, "env_vars": {"args": parameters}, **what, **fields}
+        what: dict[str, Any] = {"command": command} if command else {"image_name": "none"}
+        job = {"name": name, "env_vars": {"args": parameters}, "on_lost": "retry"}
+        job |= what | fields
         self.client.call("POST", JOBS, body=job)
         body = {"job": name, "arguments": variables}
         run_id = self.client.call("POST", _RUNS, body=body)["run"]["id"]

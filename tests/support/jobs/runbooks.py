@@ -36,7 +36,8 @@ class Member:
         self.rest = RestClient(address, 30)
         self.rest.token = token
         self.call = self.rest.call
-        self.cli = InnerCli({"DECUBE_ADDRESS": address, "DECUBE_TOKEN": token})
+        variables = {"DECUBE_ADDRESS": address, "DECUBE_TOKEN": token}
+        self.cli = InnerCli(variables, reason="it sends the token of a user or of a run")
 
     def publish(self, name: str, script: str = "", **fields: object) -> None:
         """Publish a job of `shop`. By default it runs as `deployer`, with the parameter `file`."""

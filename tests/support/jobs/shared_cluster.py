@@ -8,9 +8,9 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from tests.support.cli import InnerCli
 from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.users import with_token
 from tests.support.waiting import wait_until
 
 from decube.client.local_token import with_local_token
@@ -29,7 +29,7 @@ class SharedCluster:
         self.rest = with_local_token(RestClient(node.rest_address, 30))
         self.rest.token = self.rest.call("POST", f"{ACCESS}/init", body={"user": "ada"})["token"]
         self.rest.call("PUT", ACCESS, body={"is_on": True})
-        self._cli = InnerCli({"DECUBE_ADDRESS": node.rest_address, "DECUBE_TOKEN": self.rest.token})
+        self._cli = with_token(node, self.rest.token)
 
     def cli(self, *arguments: str, typed: str = "", is_ok: bool = True) -> str:
         """Run a command, and return its output, or its errors if it must fail."""

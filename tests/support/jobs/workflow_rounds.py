@@ -38,6 +38,7 @@ class WorkflowRounds:
             fleet.add_executor(random.choice(fleet.servers).rest_address, name, "--label", label)
         job = traced_release(approvers="system:masters")
         job["retries"] = {"lost_max": 0, "delay_seconds_max": 1}
+        job["max_running"] = 0
         fleet.request("POST", "jobs", job)
 
     def run(self, number: int) -> None:

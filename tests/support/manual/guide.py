@@ -1,27 +1,36 @@
 """Follows a guide as its reader does, and fails if a shell block of the page was left out.
 
-with Guide("backup.md", tmp_path) as guide:
-terminal = guide.add_machine().terminal
-terminal.run("decube up")                        # what the page takes for granted
-guide.run("decube snapshots create", terminal)   # the block that starts like this
+with Guide("schedules.md", tmp_path) as guide:
+    server = guide.start_server()                       # what the page takes for granted
+    terminal = guide.add_laptop(server, "edit").terminal
+    guide.run("decube jobs schedule create", terminal)  # the block that starts like this
 """
 
 from __future__ import annotations
 
 import re
+import shutil
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Protocol, Self
+from typing import TYPE_CHECKING, Final, Protocol, Self
 
+from tests.support import hidden_directory
 from tests.support.manual.not_run import reason_not_to_run
 from tests.support.manual.pages import GUIDES, Block, Command, read_blocks
 from tests.support.manual.terminals import Machine
 from tests.support.network.switch import Switch
+from tests.support.users import logged_in
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from pathlib import Path
 
     from tests.support.nodes.containerd import Network
+    from tools.servers import NodeProcess
+
+_SECURED_SERVER: Final = (
+    "DECUBE_SECURITY_ISSUE_CERTIFICATES=true DECUBE_ACCESS_REQUIRED=true "
+    "decube up --orchestrator --rest-address 0.0.0.0:8080"
+)
 
 
 class Shell(Protocol):
@@ -63,8 +72,48 @@ class Guide:
         ]
         assert error_type or not left_out, f"run these blocks of {self._page}: {left_out}"
 
-    def add_machine(self, *tools: str, network: Network | None = None) -> Machine:
-        """Start a machine with DeCube and tools of `require`, by default on the switch."""
+    def start_server(self) -> Machine:
+        """Start a machine whose server has TLS and access control. Others reach only REST."""
+        server = self.add_machine(reason="it runs the server")
+        server.terminal.run(_SECURED_SERVER)
+        return server
+
+    def add_laptop(
+        self,
+        server: Machine | NodeProcess,
+        role: str,
+        *tools: str,
+        network: Network | None = None,
+    ) -> Machine:
+        """Start the machine of a user who has logged in with a role, and has these tools.
+
+        The server is that of `start_server`, or a process in `network`.
+        """
+        laptop = self.add_machine(*tools, network=network, reason="it is the laptop")
+        if isinstance(server, Machine):
+            user = f"{role}-user"
+            server.terminal.run(f"decube access grant {role} --user {user} --yes")
+            printed = server.terminal.run(f"decube access tokens create {user}")
+            laptop.terminal.run(re.findall(r"decube login --address .*", printed)[0])
+        else:
+            environment = logged_in(server, role).environment
+            shutil.copytree(environment["XDG_CONFIG_HOME"], laptop.home / ".config")
+            laptop.terminal.run(f"mount -t tmpfs hidden {environment[hidden_directory.VARIABLE]}")
+            laptop.terminal.run(f"export DECUBE_ADDRESS={server.rest_address}")
+        if "kubectl" in tools:
+            laptop.terminal.run("decube kubeconfig --file ~/.kube/config")
+        return laptop
+
+    def add_machine(
+        self,
+        *tools: str,
+        network: Network | None = None,
+        reason: str = "",  # noqa: ARG002 - for readers, and tests/tidy/test_users.py
+    ) -> Machine:
+        """Start a machine with DeCube and tools of `require`, by default on the switch.
+
+        Its terminal is root's, and the `reason` says why `add_laptop` does not do.
+        """
         self._machine_count += 1
         directory = self._directory / f"machine-{self._machine_count}"
         machine = Machine(directory, network or self._switch.add(), self._hosts)

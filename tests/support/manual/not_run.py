@@ -13,18 +13,25 @@ if TYPE_CHECKING:
 
 _INSTALLED: Final = "run by tests/integration/installation/test_guides.py"
 _SIGNED: Final = "run by tests/integration/installation/test_signed_installation.py"
+_ALL_MACHINES: Final = (
+    "it needs five machines; see tests/integration/installation/test_all_machines.py"
+)
 _NO_DOCKER: Final = "tests have no Docker engine and no registry"
 
 NOT_RUN: Final[dict[str, dict[str, str]]] = {
     "postgresql.md": {"": "it needs the reader's database; see tests/integration/store_postgres"},
     "plans.md": {"": "it needs the reader's applications; see tests/integration/plans"},
     "usage.md": {"": "tests/integration/containers/test_deleted_pods.py has the pods for it"},
+    "operations.md": {"": "it needs the id of an operation; see tests/integration/operations"},
     "access.md": {
         "decube certs issue --name bob": "tests/integration/access has the server that it needs",
         "decube access grant edit --group sso": "it needs the reader's identity provider",
         "sudo decube access": _INSTALLED,
         "jq": "tests do not have the package jq",
         "": "run by tests/integration/tour/test_access_guide.py",
+    },
+    "databases.md": {
+        "decube apps scale": "it needs three machines; see tests/integration/databases"
     },
     "alerts.md": {"": "it needs the reader's mail server and chat; see tests/integration/alerts"},
     "addons.md": {
@@ -35,15 +42,25 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
     "application-backups.md": {
         "": "it needs the reader's applications; see tests/integration/backups"
     },
+    "total-loss.md": {"": "run by tests/integration/installation/test_total_loss.py"},
+    "volume-sizes.md": {"": "it needs the reader's volumes; see tests/integration/disk_images"},
+    "machine-failures.md": {
+        "kubectl label": "tests/integration/orchestrator/test_lost_nodes.py has the nodes for it"
+    },
     "moving-volumes.md": {
         "": "it needs several nodes; see tests/integration/backups/test_moves.py"
     },
-    "backup.md": {
+    "snapshots.md": {
         "age-keygen": "tests do not have the package age; DeCube does not need it",
         "decube snapshots create  ": "its `...` stands for the flags of the reader's own etcd",
     },
     "client.md": {"": "it needs a laptop; see tests/integration/packaging/test_client_wheel.py"},
     "compose.md": {"": "it pulls images; see tests/integration/containers/test_deploy.py"},
+    "ci.md": {"": "it needs a pipeline; see tests/integration/applications"},
+    "tasks.md": {
+        "": "it needs an image; see tests/integration/containers/test_service_commands.py"
+    },
+    "schema-migrations.md": {"": "it needs the reader's application and its migrations"},
     "key-rotation.md": {"": "tests/integration/daemon/test_key_rotation.py has its server"},
     "cluster.md": {
         "decube cluster certs init": "it is for three machines with systemd",
@@ -60,7 +77,7 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
     "runbooks.md": {
         "vault auth": "it needs a Vault; see tests/integration/programs/test_vault_login.py",
     },
-    "deploy.md": {
+    "custom-installation.md": {
         "make wheel": "pip needs a package index, which the machines of tests cannot reach",
         "docker build": _NO_DOCKER,
         "export DECUBE_REPLICATION_TOKEN": _NO_DOCKER,
@@ -83,13 +100,16 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
     "job-teams.md": {"": "it needs several users; see tests/integration/jobs/test_namespaces.py"},
     "https.md": {
         "kubectl create secret tls": "it needs the certificate of the reader's domain",
+        "decube https enable --agree-tos --dns": "it needs the reader's DNS provider",
         "decube https publish": "tests/integration/containers/test_https.py has its access control",
     },
     "install.md": {"sudo sh install.sh": _SIGNED},
-    "export.md": {"": "it needs two clusters; see tests/integration/transfer/test_kubernetes.py"},
+    "export.md": {
+        "": "it needs two clusters; see tests/integration/object_transfer/test_kubernetes.py"
+    },
     "from-kubernetes.md": {
         "ssh old": "it needs ssh; see tests/integration/containers/test_migrated_volumes.py",
-        "": "it needs two clusters; see tests/integration/transfer/test_kubernetes.py",
+        "": "it needs two clusters; see tests/integration/object_transfer/test_kubernetes.py",
     },
     "jobs.md": {"decube jobs runs --state in_doubt": "its commands are alternatives for one run"},
     "machines.md": {"": "run by tests/integration/installation/test_machines.py"},
@@ -110,19 +130,22 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
     "virtual-addresses.md": {
         "": "it needs three machines; see tests/integration/installation/test_virtual_addresses.py",
     },
-    "all-machines.md": {
-        "": "it needs five machines; see tests/integration/installation/test_all_machines.py",
-    },
     "upgrade.md": {
+        "sudo decube upgrade --trust-key": _ALL_MACHINES,
+        "decube": _ALL_MACHINES,
         "sudo decube upgrade --release-key": _SIGNED,
         "sudo sh install.sh": _SIGNED,
         "sudo decube upgrade": _INSTALLED,
         "sudo /opt/decube/releases/NEWER": "it needs a release with a newer format of the data",
+    },
+    "custom-upgrade.md": {
         "/opt/decube/bin/decube replication": "it is for standbys that were installed manually",
         "docker compose": _NO_DOCKER,
         "": "run by tests/integration/packaging/test_upgrade.py",
     },
-    "upgrade-from-a9347073.md": {"decube access": _INSTALLED},
+    "older-versions.md": {
+        "": "run by tests/integration/installation/test_upgrade_from_releases.py"
+    },
 }
 
 

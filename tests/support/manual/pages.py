@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 ROOT: Final = Path(__file__).resolve().parents[3]
 GUIDES: Final = {
     page.name: page
-    for part in ("start", "operate", "migrate")
+    for part in ("start", "guides", "operate", "migrate")
     for page in sorted((ROOT / "docs" / part).glob("*.md"))
 } | {"workflow-reference.md": ROOT / "docs/reference/workflow-reference.md"}
 """The pages whose commands the tests run, by their names, which are unique in the manual."""

@@ -22,6 +22,9 @@ def responding(
         def do_GET(self) -> None:
             respond(self)
 
+        def do_HEAD(self) -> None:
+            respond(self)
+
         def do_DELETE(self) -> None:
             self.do_POST()
 

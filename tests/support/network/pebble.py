@@ -22,7 +22,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.crypto.ca import LeafRequest, Validity, create_root_ca, issue_certificate
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
     from pathlib import Path
 
 EAB_KEY_ID: Final = "tests"
@@ -53,6 +53,12 @@ class Pebble:
     def add_host(self, host: str, *addresses: str) -> None:
         """Give a name its addresses."""
         self._request(f"http://{ADDRESS}:8055/add-a", {"host": host, "addresses": addresses})
+
+    def set_texts(self, name: str, values: Iterable[str]) -> None:
+        """Replace the TXT records of a name that ends with a dot."""
+        self._request(f"http://{ADDRESS}:8055/clear-txt", {"host": name})
+        for value in values:
+            self._request(f"http://{ADDRESS}:8055/set-txt", {"host": name, "value": value})
 
     def suggest_renewal(self, certificate: str, time: str) -> None:
         """Set the renewal window (ARI) of a certificate to the minute that starts at `time`."""

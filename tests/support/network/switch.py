@@ -55,6 +55,14 @@ class Switch:
         self._machines[index] = self._connect(index + 1)
         return self._machines[index]
 
+    def limit_rate(self, machine: MachineNetwork, rate: str) -> None:
+        """Give a machine's link a rate in both directions, such as "20mbit"."""
+        queue = f"root tbf rate {rate} burst 64kb latency 200ms"
+        with self.entered():
+            _run("tc", f"qdisc replace dev port{self._machines.index(machine) + 1} {queue}")
+        with machine.entered():
+            _run("tc", f"qdisc replace dev eth0 {queue}")
+
     def _addresses(self, number: int) -> list[str]:
         return [f"{prefix}{number}" for prefix in self._prefixes]
 
@@ -128,6 +136,11 @@ class MachineNetwork:
         """Lose all packets from this machine to these addresses."""
         with self.entered():
             _ip(*(f"neigh replace {at} lladdr {_NOWHERE} dev eth0" for at in others))
+
+    def unplug(self) -> None:
+        """Lose all packets in both directions, until the switch resets the network."""
+        with self.entered():
+            _ip("link set eth0 down")
 
     def slow_down(self) -> None:
         """Send slowly, and lose what does not fit into a short queue."""

@@ -13,6 +13,7 @@ from tests.support.nodes.object_client import ObjectClient
 from tests.support.orchestrator.server import Orchestrator
 from tools.servers import DECUBE
 
+from decube.agent.disk_images.store import IMAGES_DIRECTORY
 from decube.kube.conditions import is_condition_true
 from decube.kube.kinds import EVENTS, NODES, PODS
 
@@ -52,7 +53,9 @@ class Agent:
         """Its machine, if it has one."""
         self.static_pods.mkdir(parents=True)
         data = self.directory / "data"
-        containerd.pod_directories.update((data / "volume-subpaths", data / "pods"))
+        containerd.pod_directories.update(
+            (data / "volume-subpaths", data / "pods", data / "storage" / IMAGES_DIRECTORY)
+        )
 
     @property
     def kubeconfig(self) -> Path:
@@ -125,12 +128,14 @@ class Agent:
 
 
 @contextmanager
-def cluster_of_one(directory: Path, kind: type[Containerd] = Containerd) -> Iterator[Cluster]:
+def cluster_of_one(
+    directory: Path, kind: type[Containerd] = Containerd, **settings: str
+) -> Iterator[Cluster]:
     """Run a server and its agent, which sets up the network of pods."""
     with (
         private_containerd(kind=kind) as containerd,
         containerd.network.entered(),
-        Cluster(directory) as server,
+        Cluster(directory, **settings) as server,
     ):
         containerd.set_network(has_pods=False)
         server.ensure_started()

@@ -25,9 +25,9 @@ from tools.signals import restore_signals
 
 from decube.agent.mounts import unmount_all_below
 from decube.agent.node_services.handover import stop_standby_dns_and_api_proxy
-from decube.containers.cgroups import PodCgroup, is_cgroup_v2
-from decube.containers.client import ContainerRuntime
-from decube.containers.containerd_config import ENVIRONMENT
+from decube.cri.cgroups import PodCgroup, is_cgroup_v2
+from decube.cri.client import ContainerRuntime
+from decube.cri.containerd_config import ENVIRONMENT
 from decube.kit.errors import DecubeError, Internal
 
 if TYPE_CHECKING:

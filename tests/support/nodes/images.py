@@ -20,7 +20,8 @@ BUSYBOX: Final = Path("/bin/busybox")
 class Image:
     """An image with busybox as all its programs. Its own command sleeps.
 
-    `settings` replace those of the image, and `files` are added to its own.
+    `settings` replace those of the image, and `files` are added to its own. A `layer` replaces
+    all of them.
     """
 
     def __init__(
@@ -28,18 +29,19 @@ class Image:
         environment: tuple[str, ...] = (),
         settings: dict[str, object] | None = None,
         files: dict[str, bytes] | None = None,
+        layer: bytes = b"",
     ) -> None:
         self.blobs: dict[str, bytes] = {}
-        layer = self._add(_layer(files or {}), "layer.v1.tar")
+        stored = self._add(layer or _layer(files or {}), "layer.v1.tar")
         command = {"Cmd": ["/bin/sleep", "2147483647"], "Env": ["PATH=/bin", *environment]}
         settings = command | (settings or {})
-        rootfs = {"type": "layers", "diff_ids": [layer["digest"]]}
+        rootfs = {"type": "layers", "diff_ids": [stored["digest"]]}
         about = {"architecture": "amd64", "os": "linux", "config": settings, "rootfs": rootfs}
         config = self._add(json.dumps(about).encode(), "config.v1+json")
         kind = "manifest.v1+json"
         manifest = {"schemaVersion": 2, "mediaType": _OCI + kind, "config": config}
-        self.manifest = self._add(json.dumps(manifest | {"layers": [layer]}).encode(), kind)
-        self._files = self.blobs[str(layer["digest"])]
+        self.manifest = self._add(json.dumps(manifest | {"layers": [stored]}).encode(), kind)
+        self._files = self.blobs[str(stored["digest"])]
 
     def unpack(self, directory: Path) -> None:
         """Write the files of the image to a directory."""

@@ -77,12 +77,17 @@ class _QuietServer(ThreadingHTTPServer):
 
 @contextmanager
 def private_registry(
-    directory: Path, password: str, *, uses_tokens: bool = False
+    directory: Path,
+    password: str,
+    *,
+    uses_tokens: bool = False,
+    address: str = "127.0.0.1",
+    image: Image | None = None,
 ) -> Iterator[PrivateRegistry]:
     """Serve `NAME:1`, also below `/v2/cache`, in the network of the calling thread."""
     validity = Validity(SystemClock().now(), timedelta(days=1))
     ca = create_root_ca("registry", validity)
-    request = LeafRequest("registry", ["127.0.0.1"], server=True, client=False)
+    request = LeafRequest("registry", [address], server=True, client=False)
     directory.mkdir()
     (directory / "ca.pem").write_bytes(ca.certificate)
     (directory / "server.pem").write_bytes(
@@ -90,10 +95,10 @@ def private_registry(
     )
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(directory / "server.pem")
-    with _QuietServer(("127.0.0.1", 0), _Handler) as server:
-        host = f"127.0.0.1:{server.server_port}"
+    with _QuietServer((address, 0), _Handler) as server:
+        host = f"{address}:{server.server_port}"
         registry = PrivateRegistry(host, directory / "ca.pem", password, set())
-        fields = {"image": Image(), "registry": registry, "uses_tokens": uses_tokens}
+        fields = {"image": image or Image(), "registry": registry, "uses_tokens": uses_tokens}
         server.RequestHandlerClass = type("Handler", (_Handler,), fields)
         server.socket = tls.wrap_socket(
             server.socket, server_side=True, do_handshake_on_connect=False

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from tests.support.nodes.containerd import IMAGE, Containerd
 from tools.servers import DECUBE
 
-from decube.containers.client import ContainerRuntime
+from decube.cri.client import ContainerRuntime
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -8,8 +8,8 @@ from typing import Final
 from tests.support.nodes.images import Image
 from tests.support.tools import require
 
-TRAEFIK_IMAGE: Final = "docker.io/library/traefik:v3.6.12"
-"""The name that the add-on pins, so that it needs no `--image`."""
+TRAEFIK_IMAGE: Final = "docker.io/library/traefik:v3.8.3"
+"""The name that the add-on pins, so that it needs no `--image`. The program can be earlier."""
 _LOADER: Final = "lib64/ld-linux-x86-64.so.2"
 
 

@@ -24,7 +24,10 @@ from decube.access.guard import OpenGuard
 from decube.access.users import OWNER
 from decube.apiserver.app import KubernetesApi
 from decube.apiserver.audit import Auditor
+from decube.apiserver.built_in_routes import BuiltInRoutes
+from decube.apiserver.handlers.diagnosis import ObjectHealthDiagnosisHandler
 from decube.apiserver.health import ApiServerReadinessTracker
+from decube.apiserver.history.revision_times import RevisionTimeEstimator
 from decube.apiserver.http.limits import DEFAULT_LIMITS, InFlightLimits
 from decube.apiserver.http.request import ApiRequest
 from decube.apiserver.http.responses import ChunkedResponse
@@ -225,9 +228,16 @@ class Owners(OpenGuard):
     async def wait_until_ready(self) -> None:
         """Return at once: there are no roles to load."""
 
+    async def wait_for_written_policies(self) -> None:
+        """Return at once: roles decide nothing."""
+
     def authenticate(self, presented: RequestCredentials) -> User:  # noqa: ARG002 - nothing is needed
         """Return the owner, unless a test has set another user."""
         return self.user
+
+    def allows(self, user: User, attributes: Attributes) -> bool:  # noqa: ARG002
+        """Return whether a verb is not forbidden."""
+        return attributes.permission.verb not in self.forbidden
 
     def check(self, user: User, attributes: Attributes) -> None:  # noqa: ARG002
         """Deny the forbidden verbs."""
@@ -265,6 +275,7 @@ class OwnApi:
         )
         self.aggregator = new_aggregator(self.watch_caches, tunnels)
         self.drain = Drain()
+        links = AgentConnectionBroker(SequentialIds())
         router = Router(
             leases,
             self.registry,
@@ -273,18 +284,31 @@ class OwnApi:
             guard=self.guard,
             clock=clock,
             token_key=shared_token_key(),
-            certificates=NodeCertificateSigner(ClusterIdentity("x" * 32)),
             usage=ResourceUsageCache(clock),
-            addresses=NetworkPolicyPeerIpPublisher(self.watch_caches),
-            links=AgentConnectionBroker(SequentialIds()),
+            links=links,
             readiness=ApiServerReadinessTracker(
                 self.watch_caches, self.guard.wait_until_ready, clock
             ),
             aggregator=self.aggregator,
-            drain=self.drain,
             limits=limits,
             is_store_remote=lambda: is_store_remote,
         )
+        built_in = BuiltInRoutes(
+            router=router,
+            store=leases,
+            registry=self.registry,
+            listers=listers,
+            clock=clock,
+            drain=self.drain,
+            certificates=NodeCertificateSigner(ClusterIdentity("x" * 32)),
+            links=links,
+            addresses=NetworkPolicyPeerIpPublisher(self.watch_caches),
+            diagnosis=ObjectHealthDiagnosisHandler(
+                self.watch_caches, router.access, router.denials, clock, None
+            ),
+            revision_times=RevisionTimeEstimator(self.registry.current_store_revision, clock),
+        )
+        router.serve_routes(built_in.declared())
         self._router = router
         api = KubernetesApi(router, Auditor(self.guard), self.drain)
         self._client = httpx2.AsyncClient(

@@ -79,6 +79,12 @@ def chart_repository(host: str = "127.0.0.1") -> Iterator[tuple[str, list[str]]]
             if needed and self.headers["Authorization"] != needed:
                 realm = f'Bearer realm="http://{self.headers["Host"]}/token",service="charts"'
                 self._respond(401, b"", {"WWW-Authenticate": realm})
+            elif path == "/registry/index.yaml":
+                entry = {
+                    "version": "3.0.0",
+                    "urls": [f"oci://{self.headers['Host']}/greeter:3.0.0"],
+                }
+                self._respond(200, json.dumps({"entries": {"greeter": [entry]}}).encode(), {})
             elif path == "/moved":
                 self._respond(302, b"", {"Location": query})
             else:

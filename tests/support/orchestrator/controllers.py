@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from contextlib import asynccontextmanager, suppress
-from typing import TYPE_CHECKING, Any, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from tests.support.orchestrator.token_key import shared_token_key
 from tests.support.store.backends import embedded
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 NAMESPACES = built_in_kind("v1", "Namespace")
-Json: TypeAlias = Any
+type Json = Any
 """A fixture written as JSON. It may be incomplete, and stands in for the type of any kind."""
 _SECRET = "x" * 32
 
@@ -67,6 +67,7 @@ def all_controllers(
         token_key=shared_token_key(),
         user_certificates=UserCertificateSigner(derive_cluster_ca(_SECRET).signer),
         api_servers=tuple,
+        fence_store=caches.store,
         load_balancer_pool=pool,
         ingress_identity=IngressIdentity(ClusterIdentity(_SECRET)),
         usage=ResourceUsageCache(SystemClock()),

@@ -103,7 +103,7 @@ class FakeExtensionServer:
 
     async def _serve(self, connection: socket.socket) -> None:
         reader, loop = asyncio.StreamReader(), asyncio.get_running_loop()
-        protocol = asyncio.StreamReaderProtocol(reader, lambda *_: None)
+        protocol = asyncio.StreamReaderProtocol(reader)
         with suppress(OSError, EOFError):
             transport, _ = await loop.connect_accepted_socket(
                 lambda: protocol, connection.dup(), ssl=self.tls

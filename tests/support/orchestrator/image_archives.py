@@ -6,9 +6,9 @@ import gzip
 import json
 from typing import TYPE_CHECKING, Any
 
-from tests.support.cli import InnerCli
+from tests.support.users import logged_in, with_token
 
-from decube.containers.image_import import tar_archive
+from decube.cri.image_import import tar_archive
 from decube.images.server.directory import digest_of
 
 if TYPE_CHECKING:
@@ -37,22 +37,20 @@ def write_docker_archive(file: Path, layers: Sequence[bytes]) -> Path:
 
 
 class Images:
-    """`decube images` for a server's owner, or through its REST port for the user of a token."""
+    """`decube images` for the user of a token, or else of a role."""
 
-    def __init__(self, server: Orchestrator, token: str = "") -> None:
-        self._options = () if token else ("--kubeconfig", str(server.kubeconfig))
-        variables = {"DECUBE_ADDRESS": server.rest_address, "DECUBE_TOKEN": token} if token else {}
-        self._cli = InnerCli({"XDG_CONFIG_HOME": str(server.directory), **variables})
+    def __init__(self, server: Orchestrator, token: str = "", *, role: str = "edit") -> None:
+        self._cli = with_token(server, token) if token else logged_in(server, role)
 
     def run(self, *arguments: str) -> Any:  # noqa: ANN401 - decoded JSON
         """Run a command that must succeed, and return its output."""
-        done = self._cli("images", *arguments, *self._options, "-o", "json")
+        done = self._cli("images", *arguments, "-o", "json")
         assert done.returncode == 0, done.stderr
         return json.loads(done.stdout)
 
     def error(self, *arguments: str) -> str:
         """Run a command that must fail, and return its message."""
-        done = self._cli("images", *arguments, *self._options)
+        done = self._cli("images", *arguments)
         assert done.returncode != 0, done.stdout
         return done.stderr
 

@@ -7,7 +7,10 @@ from typing import TYPE_CHECKING, Any
 
 from tests.support.nodes.containerd import IMAGE
 from tests.support.orchestrator.backups import Backups
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
+
+from decube.kube.volume_kinds import KIND
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -28,7 +31,7 @@ done
 class Writer:
     """The StatefulSet `db` in a new namespace, with the claims `data-db-0` and `wal-db-0`."""
 
-    def __init__(self, cluster: Cluster, namespace: str) -> None:
+    def __init__(self, cluster: Cluster, namespace: str, kind: str = "") -> None:
         self.cluster, self.namespace = cluster, namespace
         self.backups = Backups(cluster, namespace)
         self._seen = cluster.directory / "seen" / namespace
@@ -49,7 +52,11 @@ class Writer:
                 "spec": pod,
             },
             "volumeClaimTemplates": [
-                {"metadata": {"name": name}, "spec": claim} for name in ("data", "wal")
+                {
+                    "metadata": {"name": name, "annotations": {KIND: kind} if kind else {}},
+                    "spec": claim,
+                }
+                for name in ("data", "wal")
             ],
         }
         item = {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"}}
@@ -61,8 +68,10 @@ class Writer:
         return self.cluster.kubectl("-n", self.namespace, *arguments, **options)
 
     def decube(self, *arguments: str) -> CompletedProcess[str]:
-        options = ("-n", self.namespace, "--kubeconfig", str(self.cluster.kubeconfig))
-        return self.backups.cli(*arguments, *options)
+        """Run a command as a user with `edit`, or as an administrator if it is about nodes."""
+        is_about_nodes = {"drain", "why", "list", "recover", "recreate"} & {*arguments[:2]}
+        user = logged_in(self.cluster, "cluster-admin" if is_about_nodes else "edit")
+        return user(*arguments, "-n", self.namespace)
 
     def succeed(self, *arguments: str) -> str:
         done = self.decube(*arguments)

@@ -79,6 +79,17 @@ class Orchestrator(NodeProcess):
             "KUBECONFIG": str(self.kubeconfig),
         }
 
+    def wait_until_pods_are_scheduled(self) -> None:
+        """Wait for that, since a new node has the taint `not-ready` for a moment.
+
+        Meanwhile a deployment cannot inspect its images, so the next one would be another revision.
+        """
+        pod = ("-n", "kube-system", "pod/first")
+        self.kubectl("wait", "-n", "kube-system", "sa/default", "--for=create", "--timeout=50s")
+        self.kubectl("run", "first", "--image=first", "-n", "kube-system")
+        self.kubectl("wait", *pod, "--for=condition=PodScheduled", "--timeout=50s")
+        self.kubectl("delete", *pod, "--force")
+
     @contextmanager
     def simulated_nodes(self, count: int) -> Iterator[None]:
         """Run `decube simulate nodes` with this server."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from tests.support.cli import InnerCli
 from tests.support.orchestrator.kubernetes_requests import response_of
+from tests.support.users import logged_in
 from tests.support.waiting import wait_until
 
 from decube.kube import kinds
@@ -92,10 +92,7 @@ class Teams:
 
     def __init__(self, server: Orchestrator) -> None:
         self.server = server
-        self.cli = InnerCli(
-            {"DECUBE_ADDRESS": server.rest_address, "XDG_CONFIG_HOME": str(server.directory)}
-        )
-        self.run("access", "grant", "cluster-admin", "--user", "root")
+        self.cli = logged_in(server, "cluster-admin", user="root")
         self.root = Member(server, self.run("access", "tokens", "create", "root"), "")
 
     def run(self, *arguments: str) -> str:

@@ -22,7 +22,7 @@ from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kube.kinds import NODES
 from decube.kube.quantities import parse_quantity
-from decube.plans.api import PLANS_PATH, PlanBody
+from decube.plans.api import PLANS_URL, PlanBody
 from decube.plans.types import AddMachines, Apply, Delete, Drain, LoseMachine, Report, Scale
 
 if TYPE_CHECKING:
@@ -103,7 +103,7 @@ def _client(kubeconfig: Path) -> KubernetesClient:
 
 async def _post(api: KubernetesClient, case: Case) -> Report:
     return msgspec.convert(
-        await api.call("POST", PLANS_PATH, PlanBody(changes=case.changes)), Report
+        await api.call("POST", PLANS_URL, PlanBody(changes=case.changes)), Report
     )
 
 
@@ -112,7 +112,8 @@ async def _run_command(kubeconfig: Path, case: Case) -> Report:
     options = [word for change in case.changes for word in _options_of(change)]
     options += ["--kubeconfig", str(kubeconfig), "-n", case.namespace, "-o", "json"]
     options += ["-f", "-"] * bool(applied)
-    done = await asyncio.to_thread(Cli(), "plan", *options, typed="\n---\n".join(applied))
+    cli = Cli(reason="the kubeconfig names a cluster without DeCube")
+    done = await asyncio.to_thread(cli, "plan", *options, typed="\n---\n".join(applied))
     assert done.returncode in (0, 40, 41), done
     return msgspec.json.decode(done.stdout, type=Report)
 

@@ -6,17 +6,19 @@ import asyncio
 import json
 import time
 import urllib.request
-from contextlib import AsyncExitStack, contextmanager
+from contextlib import AsyncExitStack, closing, contextmanager
 from typing import TYPE_CHECKING, Any, Self
 
 import grpc
 from tests.support.network.tcp_proxy import TcpProxy
 from tests.support.pb.etcd.rpc_pb2_grpc import KVStub, MaintenanceStub
+from tests.support.users import logged_in, turn_on_access_control
 from tools.ports import free_port
 from tools.servers import NodeProcess
 
 from decube.client.local_token import local_token
 from decube.client.rest import RestClient
+from decube.client.routes import ACCESS
 from decube.model.reserved_keys import OWNER_HEADER, OWNER_TOKEN_FILE
 from decube.pb.etcd import rpc_pb2 as pb
 
@@ -24,6 +26,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
     from types import TracebackType
+
+    from tests.support.cli import InnerCli
 
 TOKEN = "the same on all servers of the test"  # noqa: S105
 WAIT_SECONDS_MAX = 60.0
@@ -37,6 +41,7 @@ class Replica(NodeProcess):
         directory.mkdir(parents=True, exist_ok=True)
         self.name = name
         self.peer_address = f"127.0.0.1:{peer_port}"
+        self.has_access_control = False
         super().__init__(
             directory,
             DECUBE_NODE_ID=name,
@@ -71,6 +76,10 @@ class Replica(NodeProcess):
         return self._rest("POST", "/api/v1/replication/demote")
 
     def _rest(self, method: str, path: str) -> dict[str, Any]:
+        if self.has_access_control:
+            socket = f"unix:{self.directory}/data/rest.sock"
+            with closing(RestClient(socket, WAIT_SECONDS_MAX)) as owner:
+                return dict(owner.call(method, path))
         request = urllib.request.Request(f"http://{self.rest_address}{path}", method=method)
         if method != "GET":
             # With jobs or Kubernetes objects, only the owner changes the role.
@@ -194,6 +203,19 @@ class Replicas:
             return all(len(p) == others and all(peer["connected"] for peer in p) for p in lists)
 
         await wait_until(are_connected, self.describe)
+
+    async def turn_on_access_control(self) -> None:
+        """Turn it on at the primary, and wait until all servers require logins."""
+        await asyncio.to_thread(turn_on_access_control, self["a"])
+        for node in self.nodes.values():
+            node.has_access_control = True
+            await wait_until(lambda node=node: node._rest("GET", ACCESS)["is_on"], self.describe)
+
+    async def log_in(self, name: str, role: str) -> InnerCli:
+        """Return the commands of a user with a role, who has logged in at a server."""
+        cli = await asyncio.to_thread(logged_in, self[name], role)
+        await self.wait_until_equal()
+        return cli
 
     async def wait_until_equal(self) -> None:
         """Wait until all running servers have the same HashKV at the same revision."""

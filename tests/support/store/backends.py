@@ -6,7 +6,7 @@ import asyncio
 import itertools
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from prometheus_client import CollectorRegistry
 from tests.support.peers import ETCD_VERSIONS
@@ -43,7 +43,6 @@ if TYPE_CHECKING:
 
     from decube.store.protocol import Store
 
-Result = TypeVar("Result")
 
 BACKENDS = (
     "embedded-memory",
@@ -222,7 +221,7 @@ class Scene:
         return names
 
 
-async def when_available(call: Callable[[], Awaitable[Result]]) -> Result:
+async def when_available[Result](call: Callable[[], Awaitable[Result]]) -> Result:
     """Repeat a call until the store responds in time."""
     async with asyncio.timeout(WAIT_S_MAX):
         while True:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import asynccontextmanager, contextmanager
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from tests.support.store.backends import embedded
 
@@ -15,15 +15,13 @@ if TYPE_CHECKING:
 
     from decube.store.protocol import Store
 
-T = TypeVar("T")
-
 
 class RoundTripCounter(DelegatingStore):
     """Counts calls that follow one another. Concurrent ones share a round trip."""
 
     _round_trips = 0
 
-    async def _call(self, operation: str, call: Callable[[Store], Awaitable[T]]) -> T:  # noqa: ARG002
+    async def _call[T](self, operation: str, call: Callable[[Store], Awaitable[T]]) -> T:  # noqa: ARG002
         position = self._round_trips + 1
         await asyncio.sleep(0)
         result = await call(self._store)

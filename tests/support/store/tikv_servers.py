@@ -62,7 +62,7 @@ class TikvServers:
         """Return whether a server orders the writes."""
         try:
             status = call(self.urls[number], "maintenance/status", {})
-        except (OSError, RejectedError):
+        except OSError, RejectedError:
             return False
         return status.get("leader", "0") == status["header"]["member_id"]
 

@@ -20,7 +20,7 @@ async def test_requests_share_current_roles_while_access_control_is_off() -> Non
     """Each request read all roles and bindings again."""
     async with embedded() as store, access_over(store) as other_server:
         control = AccessControl(store, store, UnreadableRows(), AccessSettings(), pytest.fail)
-        reviews = AccessReviews(control)
+        reviews = AccessReviews(store, control)
 
         async def may_read() -> bool:
             return (await reviews.can(user("ada"), action("get pods"))).allowed

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.store.backends import embedded
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 KEYS = KeyRange.prefix(b"/tokens/")
-Result = TypeVar("Result")
 
 
 class Reachable(DelegatingStore):
@@ -32,7 +31,11 @@ class Reachable(DelegatingStore):
 
     is_reachable = True
 
-    async def _call(self, operation: str, call: Callable[[Store], Awaitable[Result]]) -> Result:  # noqa: ARG002
+    async def _call[Result](
+        self,
+        operation: str,  # noqa: ARG002
+        call: Callable[[Store], Awaitable[Result]],
+    ) -> Result:
         if not self.is_reachable:
             raise Unavailable("unreachable")
         return await call(self._store)

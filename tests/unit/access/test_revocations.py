@@ -1,6 +1,6 @@
 """Revocations are recorded outside the store."""
 
-from pathlib import Path
+lazy from pathlib import Path
 
 import pytest
 from tests.support.store.backends import embedded

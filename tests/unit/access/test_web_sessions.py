@@ -12,7 +12,7 @@ from decube.access.web_sessions import (
     WebSessions,
 )
 from decube.kit.clock import ManualClock
-from decube.kit.errors import Unauthenticated
+from decube.kit.errors import Exhausted, Unauthenticated
 from decube.kit.ids import RandomIds
 
 ANN = Credential(b"Bearer long-lived", {})
@@ -75,3 +75,16 @@ async def test_a_closed_session_is_rejected(sessions: WebSessions) -> None:
     sessions.close(session)
     with pytest.raises(Unauthenticated):
         await sessions.find(session)
+
+
+async def test_one_team_displaces_no_other_user(sessions: WebSessions) -> None:
+    session = signed_in(sessions)
+    accounts = [Credential(b"", {}, f"system:serviceaccount:shop:a{n}") for n in range(1000)]
+    for account in accounts:
+        sessions.start(account)
+    assert await sessions.find(session) == ANN
+    for account in accounts[:50]:
+        sessions.new_code(account)
+    with pytest.raises(Exhausted):
+        sessions.new_code(accounts[50])
+    assert sessions.new_code(ANN)

@@ -20,7 +20,7 @@ from decube.agent.eviction import (
 )
 from decube.agent.host_stats import Shortage, disk_usage_bytes
 from decube.agent.runtime.cri_config import CONTAINER_NAME_LABEL, POD_UID_LABEL
-from decube.containers.cgroup_stats import CgroupReader
+from decube.cri.cgroup_stats import CgroupReader
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Unavailable
 

@@ -11,7 +11,7 @@ from tests.unit.agent.runtime.test_plan import instance
 
 from decube.agent.garbage_collection import ImageAndLogGarbageCollector, _rotate_log_file
 from decube.agent.runtime.cri_config import POD_UID_LABEL
-from decube.containers.types import Image
+from decube.cri.types import Image
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Unavailable
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -41,6 +42,25 @@ async def test_an_orphan_is_as_old_as_its_sandbox(tmp_path: Path) -> None:
     await recorder.record(pod, [instance("a", created_ns=10**18)], "", [sandbox()])
     await recorder.outbox.deliver(post, set())
     assert created == [0]
+
+
+async def test_a_log_with_secrets_is_not_kept(tmp_path: Path) -> None:
+    """For a day, viewers could read what a job on the runtime `kubernetes` had printed."""
+    (directory := tmp_path / "shop_job_u" / "a").mkdir(parents=True)
+    (directory / "0.log").write_text("t0 stdout F hunter2\n")
+    recorder, reports = LastLogRecorder("one", tmp_path, tmp_path, ManualClock()), []
+    metadata = {"namespace": "shop", "name": "job", "uid": "u"}
+    labels = {"decube.io/log-secret": "job"}
+
+    async def post(body: bytes) -> None:
+        reports.append(body)
+
+    pod = {"metadata": metadata | {"labels": labels}, "spec": {"containers": []}}
+    await recorder.record(pod, [instance("a")], "")
+    orphan = {"metadata": metadata, "spec": {"containers": []}}
+    await recorder.record(orphan, [instance("a")], "", [replace(sandbox(), labels=labels)])
+    await recorder.outbox.deliver(post, set())
+    assert reports == []
 
 
 async def test_reports_outlive_an_outage_and_a_restart_but_expire(tmp_path: Path) -> None:

@@ -204,5 +204,7 @@ def test_pods_cannot_request_the_disk_space_that_evictions_keep_free(
     lab: Lab, disk_gib: int, allocatable_gib: int
 ) -> None:
     """Pods that were all within their requests were evicted."""
-    with patch("os.statvfs", return_value=Mock(f_frsize=2**30, f_blocks=disk_gib)):
+    with patch(
+        "os.statvfs", return_value=Mock(f_frsize=2**30, f_blocks=disk_gib, f_bavail=0, f_files=0)
+    ):
         assert lab.host.allocatable()["ephemeral-storage"] == f"{allocatable_gib * 2**20}Ki"

@@ -8,7 +8,7 @@ import pytest
 
 from decube.agent import preflight
 from decube.agent.preflight import find_cgroup_problem
-from decube.containers.containerd_paths import OWN_PATHS
+from decube.cri.containerd_paths import OWN_PATHS
 
 if TYPE_CHECKING:
     from pathlib import Path

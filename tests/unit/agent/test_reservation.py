@@ -11,7 +11,7 @@ from decube.agent.reservation import (
     plan_pods_limits,
     resolve_system_reserved,
 )
-from decube.containers.pods_cgroup import PodsLimits, PodsMemory
+from decube.cri.pods_cgroup import PodsLimits, PodsMemory
 from decube.kit.errors import Invalid
 
 MIB = 1 << 20

@@ -1,11 +1,11 @@
 """`logs` and `exec` name the node whose container runtime is down."""
 
-from pathlib import Path
+lazy from pathlib import Path
 
 import pytest
 
 from decube.agent.streams.server import translate_cri_connection_error
-from decube.containers.client import ContainerRuntime
+from decube.cri.client import ContainerRuntime
 from decube.kit.errors import Unavailable
 
 

@@ -107,7 +107,8 @@ def shutdown_manager(
     api: KubernetesClient, recorder: NodeEventRecorder, grace_period_s: float
 ) -> NodeShutdownManager:
     unused: Any = SimpleNamespace(name="one", devices=SimpleNamespace())  # Only pods need more.
-    return NodeShutdownManager(PodManager(api, unused, (), dict), unused, recorder, grace_period_s)
+    pods = PodManager(api, unused, (), dict)
+    return NodeShutdownManager(pods, unused, recorder, grace_period_s, lambda: False)
 
 
 @pytest.mark.usefixtures("dead_bus")

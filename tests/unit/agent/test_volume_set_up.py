@@ -2,8 +2,8 @@
 
 import threading
 from contextlib import closing
-from http.server import BaseHTTPRequestHandler
-from pathlib import Path
+lazy from http.server import BaseHTTPRequestHandler
+lazy from pathlib import Path
 
 from tests.support.network.http_server import responding, send
 

@@ -10,13 +10,13 @@ from tests.support.store.backends import embedded
 from decube.alerts.ledgers import SharedLedger
 from decube.alerts.storage import AlertStorage
 from decube.kit.errors import Unavailable
+lazy from decube.store.table import TableWrite
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
     from decube.keyring.service import Keyring
-    from decube.store.types import Compare, Operation
 
 
 class FaultyStorage(AlertStorage):
@@ -24,10 +24,10 @@ class FaultyStorage(AlertStorage):
 
     fails: Literal["", "before", "after"] = ""
 
-    async def write(self, *operations: Operation, compares: tuple[Compare, ...] = ()) -> int:
+    async def write(self, *writes: TableWrite) -> int:
         if self.fails == "before":
             raise Unavailable("the store is full")
-        revision = await super().write(*operations, compares=compares)
+        revision = await super().write(*writes)
         if self.fails:
             raise Unavailable("the response is lost")
         return revision

@@ -25,11 +25,11 @@ async def test_versions_may_differ_for_a_day_unless_they_cannot_work_together() 
     clock = ManualClock()
     async with embedded() as store:
         versions = VersionComparison(store, clock)
-        await report("0.1.0")
+        await report("0.7.0")
         assert await versions.find() == []
         await clock.advance(24 * 3600)
         (warning,) = await versions.find()
-        assert (warning.severity, warning.message[-17:]) == ("warning", "executor a: 0.1.0")
+        assert (warning.severity, warning.message[-17:]) == ("warning", "executor a: 0.7.0")
         successor = VersionComparison(store, clock)
         assert not await successor.is_over(warning)
         await report("99.0.0")

@@ -10,7 +10,7 @@ from tests.support.store.backends import embedded
 
 from decube.access.permissions import Permission
 from decube.alerts.observation import Observer, Reporter
-from decube.alerts.storage import AlertStorage, Rows, dismiss_server
+from decube.alerts.storage import SERVERS, AlertStorage, Rows, dismiss_server
 from decube.alerts.tracking import AlertTracker
 from decube.alerts.types import Ledger, ServerReport, Sighting
 from decube.doctor.checks.cluster import _find_node_problems
@@ -18,6 +18,8 @@ from decube.kit.clock import ManualClock
 from decube.kit.errors import Unavailable
 from decube.model.problems import Problem
 from decube.serving.problem_source import ProblemSource
+from decube.store.table import StoredRow
+from decube.store.types import LeaseId, Put, Txn
 
 if TYPE_CHECKING:
     from decube.keyring.service import Keyring
@@ -66,7 +68,9 @@ async def test_a_source_is_evaluated_rarely_and_its_failure_resolves_nothing() -
 async def test_the_problems_of_a_lost_server_are_unknown_until_it_is_forgotten() -> None:
     observer, ledger = Observer("a", [], 180, ManualClock()), Ledger(id="")
     reports = {"b": ServerReport((EXPIRING,))}
-    assert await check(observer, Rows(reports=reports, leases={"b": 1}), ledger) == (
+    assert await check(
+        observer, Rows(reports=reports, alive={"b": StoredRow(b"", 1, LeaseId(1), b"")}), ledger
+    ) == (
         {"Expiring"},
         [],
     )
@@ -100,6 +104,16 @@ async def test_a_server_that_is_retired_while_it_runs_leaves_no_report() -> None
         for rows in (before, await storage.read()):
             await reporter.publish([EXPIRING], rows)
             assert not (await storage.read()).reports
+
+
+async def test_a_server_with_a_damaged_report_is_still_expected_and_repairs_it() -> None:
+    async with embedded() as store:
+        storage = AlertStorage(store, cast("Keyring", None))
+        await store.txn(Txn(success=(Put(SERVERS.row("b").key, b"{"),)))
+        observer, rows = Observer("a", [], 180, ManualClock()), await storage.read()
+        assert await check(observer, rows, Ledger(id="")) == ({"ServerLost"}, [])
+        await Reporter("b", storage, 40).publish([], rows)
+        assert (await storage.read()).reports == {"b": ServerReport(())}
 
 
 async def test_nothing_is_resolved_while_the_leader_cannot_read_the_store() -> None:

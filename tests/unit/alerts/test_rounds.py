@@ -212,12 +212,13 @@ async def test_a_receiver_that_was_down_learns_what_happened_in_order() -> None:
     assert await cluster.check(1) == ["Error: Node a", "Resolved: Node a"]
 
 
-async def test_a_storm_is_one_message_and_leaves_room_for_nodes() -> None:
+async def test_a_storm_is_one_message_and_leaves_room_for_nodes_and_other_teams() -> None:
     cluster = Cluster()
     storm = [problem(f"Pod shop/{number}") for number in range(300)]
     assert await cluster.check(4, *storm) == [f"{ALERTS_MAX + 1} alerts firing"]
     assert "200 more wait" in text_of(cluster.sent[0]).body
     assert await cluster.check(4, *storm, NODE) == ["Error: Node a"]
+    assert await cluster.check(4, *storm, NODE, problem("Pod bank/a")) == ["Error: Pod bank/a"]
 
 
 async def test_a_stream_of_new_problems_is_limited_and_none_is_lost() -> None:

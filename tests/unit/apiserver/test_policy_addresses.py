@@ -98,9 +98,7 @@ async def test_a_changed_pod_is_one_address(cluster: Cluster) -> None:
     assert await cluster.next() == PeerPodIpUpdate(added={group: ["10.240.2.3"]})
     await cluster.pod("other", "10.240.2.4")
     await cluster.pod("web-1", "10.240.2.2", phase="Succeeded")
-    assert await cluster.next() == PeerPodIpUpdate(
-        removed={group: ["10.240.2.2"]}, added={group: []}
-    )
+    assert await cluster.next() == PeerPodIpUpdate(removed={group: ["10.240.2.2"]})
 
 
 async def test_an_address_stays_while_a_pod_has_it(cluster: Cluster) -> None:
@@ -118,6 +116,7 @@ async def test_a_node_gets_the_groups_of_its_own_pods(cluster: Cluster) -> None:
     """It gets another one when a pod comes that has such a policy."""
     await cluster.policy("p", {"from": [WEB]}, podSelector={"matchLabels": {"app": "mail"}})
     assert await cluster.next() == PeerPodIpUpdate(is_first=True)
+    await cluster.pod("web-1", "10.240.2.3", node="two")
     await cluster.pod("mail-1", "10.240.2.2", node="two")
     await cluster.pod("mail-2", "10.240.1.3", node="one")
     (group,) = (await cluster.next()).added

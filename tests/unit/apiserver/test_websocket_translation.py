@@ -42,6 +42,8 @@ class Peer:
         self.get = self.input.get
         self.pauses_s: list[int] = []
         self.allow_pause = self.pauses_s.append
+        self.held: list[int] = []
+        self.hold = self.held.append
         self.output = bytearray()
         self.is_reading = asyncio.Event()
         self.is_reading.set()
@@ -68,11 +70,15 @@ async def settle() -> None:
 
 
 @asynccontextmanager
-async def command() -> AsyncIterator[tuple[Peer, Peer, AgentConnection]]:
+async def command(*, hangs_up: bool = False) -> AsyncIterator[tuple[Peer, Peer, AgentConnection]]:
     client, agent = Peer(), Peer()
     link = AgentConnection(agent.scope, agent.send)
     agent.input.put_nowait(b"[101,[]]\n")
-    serve = partial(websocket_translation._translate_websocket_exec_to_spdy, [STDOUT, ERROR, STDIN])
+    serve = partial(
+        websocket_translation._translate_websocket_exec_to_spdy,
+        [STDOUT, ERROR, STDIN],
+        hangs_up=hangs_up,
+    )
     relay = asyncio.create_task(
         relay_agent_response_to_client(link, client.scope, client.send, on_upgrade=serve)
     )
@@ -100,6 +106,23 @@ async def test_the_agent_gets_no_ping_while_its_output_waits(
         agent.output.clear()
         await settle()
         assert not agent.output
+
+
+@pytest.mark.parametrize("hangs_up", [True, False])
+async def test_only_a_terminal_that_hangs_up_ends_when_its_client_is_silent(
+    monkeypatch: pytest.MonkeyPatch, *, hangs_up: bool
+) -> None:
+    """The shell of a laptop that had lost its network kept its locks."""
+    monkeypatch.setattr(websocket_translation, "_PING_INTERVAL_S", 0)
+    monkeypatch.setattr(websocket_translation, "_MISSED_PINGS_MAX", 200)
+    async with command(hangs_up=hangs_up) as (client, _, link):
+        for _pong in range(600):
+            client.input.put_nowait(b"\x8a\x80\0\0\0\0")
+            await asyncio.sleep(0)
+        assert not link.closed.is_set()
+        for _round in range(10):
+            await settle()
+        assert link.closed.is_set() is hangs_up
 
 
 async def test_a_slow_client_gets_time_for_the_end_of_the_output(
@@ -167,14 +190,24 @@ async def test_a_command_over_spdy_never_ends_with_an_empty_status(
     assert client.output == reply + expected
 
 
-def test_a_large_frame_is_unmasked_while_it_arrives() -> None:
+async def test_a_large_frame_is_unmasked_while_it_arrives() -> None:
     """A message of 32 MiB blocked the event loop for 0.4 s."""
-    message, mask = bytes(range(251)) * 3000, b"\1\2\3\4"
+    message, mask = bytes(range(251)) * 1000, b"\1\2\3\4"
     masked = bytes(byte ^ mask[index % 4] for index, byte in enumerate(message))
-    stream = b"\x82\xff" + len(message).to_bytes(8) + mask + masked + b"\x89\x80" + mask
-    content, frames = bytearray(), list[websocket._WebSocketFrame]()
-    for start in range(0, len(stream), 65_537):
-        content += stream[start : start + 65_537]
-        frames += websocket._pop_frames(content)
-    assert [frame.is_final for frame in frames] == [False, False, True, True]
-    assert (b"".join(frame.payload for frame in frames), content) == (message, b"")
+    stream = b"\x82\xff" + len(message).to_bytes(8) + mask + masked + b"\x88\x80" + mask
+    client, received = Peer(), asyncio.Queue[bytes]()
+    socket = await websocket.WebSocket.accept(client.scope, client.send, b"", received.put)
+    for start in range(0, len(stream), 100_001):
+        client.input.put_nowait(stream[start : start + 100_001])
+    await socket.wait_until_closed()
+    assert client.held == [100_001 - 14, 200_002 - 14], "all but the head of the frame"
+    assert (received.get_nowait(), client.output) == (message, CLOSE_FRAME)
+
+
+async def test_nothing_follows_the_close_frame_for_an_unmasked_message() -> None:
+    client = Peer()
+    socket = await websocket.WebSocket.accept(client.scope, client.send, b"")
+    client.input.put_nowait(b"\x82\x01a")
+    await socket.wait_until_closed()
+    await socket.send_text("late")
+    assert (client.output, client.is_aborted) == (CLOSE_FRAME, True)

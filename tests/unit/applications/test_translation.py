@@ -5,16 +5,17 @@ from __future__ import annotations
 from base64 import b64decode
 from pathlib import Path
 from typing import Any
+from unittest.mock import ANY
 
 import pytest
 
-from decube.applications.files import read_local_paths
-from decube.applications.inputs import Inputs
+from decube.applications.compose.files import read_local_paths
+from decube.applications.compose.inputs import Inputs
+from decube.applications.compose.options import read_options
+from decube.applications.compose.project import Findings, Project
+from decube.applications.compose.translation import translate
 from decube.applications.names import reference_of
-from decube.applications.options import read_options
-from decube.applications.project import Findings, Project
 from decube.applications.rollout import objects_to_restore
-from decube.applications.translation import translate
 from decube.kit.errors import Invalid
 
 Json = dict[str, Any]
@@ -49,13 +50,11 @@ def bind(source: Path, **fields: object) -> Json:
     [
         ({"future": 1}, "services.web.future: this version"),
         ({"deploy": {"resources": {"limits": {"future": 1}}}}, "deploy.resources.limits.future"),
-        ({"devices": [{"source": "/dev/kvm"}]}, "services.web.devices"),
+        ({"devices": [{"source": "nvidia.com/gpu=all"}]}, "services.web.devices"),
         (bind(Path("/elsewhere/docker.sock")), "cannot mount /elsewhere/docker.sock"),
         ({"network_mode": "service:db"}, "services.web.network_mode"),
-        ({"volumes": [DATA], "scale": 2}, "only one replica"),
-        (bind(Path("/etc")), r"volumes\[0\]: cannot mount /etc"),
+        ({"volumes": [DATA], "deploy": {"mode": "global"}}, "deploy.mode: a volume is on one"),
         ({"platform": "windows/amd64"}, "services.web.platform"),
-        ({"extra_hosts": ["host=host-gateway"]}, "services.web.extra_hosts"),
     ],
 )
 def test_what_cannot_work_is_an_error_with_its_key(service: Json, message: str) -> None:
@@ -78,6 +77,12 @@ def test_only_ports_for_all_addresses_become_public() -> None:
     assert objects["service/web"]["spec"]["clusterIP"] == "None"
     assert "clusterIP" not in objects["service/db"]["spec"]
     assert warnings.count("stays private") == 2
+
+
+def test_a_port_for_one_address_of_a_network_is_an_error() -> None:
+    """It stayed private, so the machines of that network did not reach the service."""
+    with pytest.raises(Invalid, match=r"services.web.ports\[0\]: .* only on 192.0.2.7"):
+        run({"web": {"ports": [port(80, 8000, host_ip="192.0.2.7")]}})
 
 
 @pytest.mark.parametrize(
@@ -153,11 +158,11 @@ def test_an_empty_directory_becomes_a_volume_and_a_large_file_an_error(tmp_path:
 def test_a_user_that_was_not_looked_up_is_never_root() -> None:
     objects, _ = run({"db": {"user": "postgres:20"}})
     context = pod_of(objects["deployment/db"])["containers"][0]["securityContext"]
-    assert context == {"runAsGroup": 20, "runAsNonRoot": True}
+    assert context == {"runAsGroup": 20, "runAsNonRoot": True, "seccompProfile": ANY}
 
 
 def test_directories_of_the_kernel_are_those_of_the_node() -> None:
-    pod = pod_of(run({"exporter": bind(Path("/proc"))})[0]["deployment/exporter"])
+    pod = pod_of(run({"exporter": bind(Path("/proc"), read_only=True)})[0]["deployment/exporter"])
     assert pod["volumes"][0]["hostPath"] == {"path": "/proc"}
     assert pod["containers"][0]["volumeMounts"][0]["readOnly"] is True
 
@@ -221,8 +226,9 @@ def test_local_files_do_not_displace_a_volume(tmp_path: Path, size_bytes: int) -
         assert volume["persistentVolumeClaim"] == {"claimName": "bind-data"}
     assert claim in objects
     assert "./data stays the volume bind-data" in warnings
-    assert claim not in run({"b": reader}, tmp_path, {"bind-data": "shop"})[0]
-    assert claim not in run({"a": writer}, tmp_path, {"bind-data": "another"})[0]
+    if size_bytes == 1:
+        assert claim not in run({"b": reader}, tmp_path, {"bind-data": "shop"})[0]
+        assert claim not in run({"a": writer}, tmp_path, {"bind-data": "another"})[0]
 
 
 def test_a_directory_that_only_git_keeps_is_a_volume(tmp_path: Path) -> None:
@@ -246,6 +252,13 @@ def test_an_external_volume_must_exist_before_the_old_pod_stops() -> None:
         run(services, claims={}, volumes=volumes)
 
 
+def test_only_a_stated_size_is_a_limit() -> None:
+    services, claim = {"db": {"volumes": [DATA]}}, "persistentvolumeclaim/data"
+    sized, _ = run(services, volumes={"data": {"x-decube": {"size": "1Gi"}}})
+    assert sized[claim]["metadata"]["annotations"] == {"volumes.decube.io/kind": "sized"}
+    assert "annotations" not in run(services)[0][claim]["metadata"]
+
+
 def test_a_rollback_neither_shrinks_a_claim_nor_runs_a_job() -> None:
     services = {"db": {"volumes": [DATA]}, "seed": {"deploy": {"mode": "replicated-job"}}}
     old, _ = run(services)
@@ -254,3 +267,50 @@ def test_a_rollback_neither_shrinks_a_claim_nor_runs_a_job() -> None:
     restored = objects_to_restore(list(old.values()), {claim: new[claim]})
     assert new[claim] != old[claim]
     assert restored == [obj for obj in new.values() if obj["kind"] != "Job"]
+
+
+def test_a_host_name_may_end_with_a_dot() -> None:
+    objects, _ = run({"web": {"hostname": "mail.example.com."}})
+    names = objects["service/web-address"]["metadata"]["annotations"]["decube.io/names"]
+    assert "mail.example.com" in names.split(",")
+    assert pod_of(objects["deployment/web"])["hostnameOverride"] == "mail.example.com"
+
+
+@pytest.mark.parametrize(("ports", "is_probed"), [([], True), ([port(7, protocol="udp")], False)])
+def test_a_port_beside_one_for_udp_need_not_be_open(ports: list[Json], *, is_probed: bool) -> None:
+    """A VPN or a game that lists its port for both protocols never became ready."""
+    objects, _ = run({"web": {"expose": ["7"], "ports": ports}})
+    assert ("readinessProbe" in pod_of(objects["deployment/web"])["containers"][0]) is is_probed
+
+
+FIXED = {"networks": {"back": {"ipv4_address": "172.20.0.2"}}}
+
+
+@pytest.mark.parametrize(
+    ("client", "network", "message"),
+    [
+        ({"environment": {"DNS": "172.20.0.2#53"}}, {}, "ipv4_address: services.web.environment"),
+        ({"command": ["echo\n172.20.0.2"]}, {}, "ipv4_address: services.web.command relies on"),
+        ({}, {"external": True}, "db.networks.back.ipv4_address: the cluster assigns"),
+        ({}, {"driver": "macvlan"}, "networks.back.driver: db would get no address of your LAN"),
+        (
+            {"environment": {"TRUSTED": "172.20.0.0/24"}},
+            {"ipam": {"config": [{"subnet": "172.20.0.0/24"}]}},
+            "networks.back.ipam: services.web.environment relies on",
+        ),
+        ({"dns": ["192.168.1.1"]}, {}, "web.dns: names that only 192.168.1.1 knows"),
+    ],
+)
+def test_an_address_that_would_lead_nowhere_is_an_error(
+    client: Json, network: Json, message: str
+) -> None:
+    """It was only a warning, and the service was unreachable."""
+    with pytest.raises(Invalid, match=message):
+        run({"db": FIXED, "web": client}, networks={"back": network})
+
+
+def test_a_fixed_address_that_nothing_uses_does_no_harm() -> None:
+    servers = ["1.1.1.1", "1.0.0.1", "8.8.8.8", "8.8.4.4"]
+    objects, _ = run({"db": FIXED, "web": {"command": ["172.20.0.20"], "dns": servers}})
+    pod = pod_of(objects["deployment/web"])
+    assert pod["dnsConfig"] == {"nameservers": servers[:2]}

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 from tests.support.orchestrator.devices import DRIVER, new_claim, new_object, new_request, new_slice
 
-from decube.backups.server.move_devices import DeviceState
-from decube.backups.server.move_plan import ClusterState, MovePlan, plan_move
+from decube.backups.moves.devices import DeviceState
+from decube.backups.moves.plan import ClusterState, MovePlan, plan_move
 from decube.backups.types import MoveRequest
 from decube.kit.errors import Conflict
 from decube.kube.local_volumes import (

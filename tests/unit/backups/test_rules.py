@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from decube.backups.moves.requests import select_backup
 from decube.backups.protocol import relative_path
 from decube.backups.retention import expired_backups
 from decube.backups.server import key_files
 from decube.backups.server.backup_plan import BackupPlan, plan_backup
-from decube.backups.server.move_requests import select_backup
 from decube.backups.server.problems import ClusterState, find_problems
 from decube.backups.types import (
     Backup,
@@ -23,6 +23,7 @@ from decube.backups.types import (
     ScheduleRequest,
     Volume,
 )
+from decube.backups.writers import group_claims
 from decube.jobs.schedules.recurrence import parse_cron
 from decube.kit.errors import Invalid, NotFound
 from decube.kube.local_volumes import (
@@ -106,6 +107,15 @@ def test_retention_keeps_the_last_backup_of_each_period() -> None:
     assert kept(backups) == ["0"]
     assert kept(backups, last=2, daily=3) == ["0", "6", "18", "42"]
     assert kept(backups, monthly=2) == ["0", "738"]
+
+
+def test_extra_backups_displace_none_that_was_on_time_and_for_a_day_no_other() -> None:
+    """Three deployments after a mistake let the last good backup of that day expire."""
+    extras = [backup(hours, is_extra=True) for hours in (0, 1, 2, 3, 25)]
+    on_time = [backup(hours) for hours in (4, 28, 52)]
+    assert kept(extras + on_time, last=1, daily=2) == ["0", "1", "2", "3", "25", "4", "28"]
+    assert kept(extras + on_time, last=1) == ["0", "1", "2", "3", "4"]
+    assert len(kept([backup(n / 10, is_extra=True) for n in range(200)])) == 50
 
 
 def test_partial_backups_displace_no_complete_one() -> None:
@@ -227,6 +237,14 @@ def test_failures_are_one_problem_until_a_success() -> None:
     assert reasons(backup(1, damage="a pack is missing")) == ["BackupDamaged"]
 
 
+def test_a_cancelled_backup_is_a_failure_only_for_a_schedule() -> None:
+    cancelled = backup(1, "Failed", cancelled_by="eve")
+    assert reasons(cancelled, backup(2)) == []
+    assert reasons(cancelled, backup(2, "Failed")) == ["BackupFailed"]
+    assert reasons(cancelled, backup(99)) == ["NoRecentBackup"]
+    assert reasons(replace(cancelled, schedule="shop"), backup(2)) == ["BackupFailed"]
+
+
 def test_only_its_password_opens_a_key_file() -> None:
     master = key_files.new_master_key()
     content = key_files.encode_key_file(master, "right", NOW)
@@ -237,3 +255,28 @@ def test_only_its_password_opens_a_key_file() -> None:
 
 def test_there_are_99_irreducible_polynomials_of_degree_10() -> None:
     assert sum(map(key_files.is_irreducible, range(1 << 10, 1 << 11))) == 99
+
+
+def test_annotations_name_a_volume_by_its_claim_too() -> None:
+    """The volumes in the pods of a Compose file have generated names."""
+    assert plan(pod(**{"from": "data/dump"})).sources["one"][0].directory == "dump"
+    assert plan(pod(exclude_volumes="data")).volumes["data"].state == "Excluded"
+    assert "its claims are: data" in plan(pod(**{"from": "date/dump"})).errors[0]
+
+
+def test_the_shortest_freeze_limit_applies() -> None:
+    def plan_with(text: str) -> BackupPlan:
+        return plan_backup([claim(freeze_limit=text)], {"pv": volume()}, [pod(freeze_limit="1m")])
+
+    assert [plan_with(text).sources["one"][0].freeze_s_max for text in ("5s", "2m")] == [5, 60]
+    assert "freeze-limit must be a duration" in plan_with("long").volumes["data"].message
+
+
+def test_pods_that_write_to_the_same_claims_are_frozen_together() -> None:
+    def writer(*claims: str, reads: str = "") -> Any:  # noqa: ANN401
+        mounts = [{"name": name, "readOnly": name == reads} for name in claims]
+        volumes = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in claims]
+        return {"spec": {"containers": [{"volumeMounts": mounts}], "volumes": volumes}}
+
+    pods = [writer("a", "b"), writer("c", "d"), writer("b", "c", "e", reads="e")]
+    assert group_claims("abcde", pods) == [["a", "b", "c", "d"], ["e"]]

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.effort import tries
 
-from decube.agent.backups import tree_receiver, tree_sender
+from decube.agent.backups import settling, tree_receiver
 from decube.agent.backups.tree_changes import (
     BLOCK_BYTES,
     Attributes,
@@ -35,8 +35,7 @@ LINK = Attributes(os.getuid(), os.getgid(), stat.S_IFLNK, 0, {})
 
 @pytest.fixture
 def trees(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[Path, Path]:
-    for module in (tree_sender, tree_receiver):  # It would flush the files of all other tests.
-        monkeypatch.setattr(module.LIBC, "syncfs", lambda _: 0)
+    monkeypatch.setattr(tree_receiver.LIBC, "syncfs", lambda _: 0)  # It flushes all other tests.
     for name in ("source", "copy"):
         (tmp_path / name).mkdir()
     return tmp_path / "source", tmp_path / "copy"
@@ -110,7 +109,7 @@ def test_a_later_pass_reads_only_changed_files_and_sends_only_changed_blocks(
     trees: tuple[Path, Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (source, copy), size = trees, 4 * BLOCK_BYTES
-    monkeypatch.setattr(tree_sender, "_TIMESTAMP_STEP_NS", -(10**9))
+    monkeypatch.setattr(settling, "TIMESTAMP_STEP_NS", -(10**9))
     for name in ("same", "changed"):
         (source / name).write_bytes(os.urandom(size))
     with (source / "sparse").open("wb") as sparse:

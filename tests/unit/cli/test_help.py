@@ -19,7 +19,10 @@ if TYPE_CHECKING:
 
 # They run a process, or print a text in a format of its own.
 WITHOUT_OUTPUT = {
+    "apps cp",
+    "apps exec",
     "apps logs",
+    "apps run",
     "cluster run",
     "cluster version",
     "cluster completion",
@@ -76,8 +79,19 @@ def test_no_command_has_the_version_flag_of_cyclopts() -> None:
     check(app)
 
 
+def test_help_shows_the_daily_commands_and_the_way_to_all(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    run_command(["--help"])
+    shown = capsys.readouterr().out
+    names = re.findall(r"^│ ([a-z]\S*)", shown, re.MULTILINE)
+    assert len(names) == 15
+    assert "deploy" in names
+    assert "`decube --help --all`" in shown
+
+
 def test_help_lists_commands_by_task(capsys: pytest.CaptureFixture[str]) -> None:
-    run_command([])
+    run_command(["--help", "--all"])
     shown = capsys.readouterr().out
     groups = re.findall("╭─ (.*?) ─", shown)
     assert (groups[0], groups[-1]) == ("Get started", "Migration and compatibility")

@@ -20,7 +20,7 @@ PARTS = [
     f"decube.{path.replace('/', '.')}" for paths in PACKAGES_OF_PARTS.values() for path in paths
 ]
 SERVER = ("decube.daemon", "decube.serving", *PARTS, "decube.objects", "decube._native")
-NEVER = (*SERVER, "litestar", "uvloop", "structlog", "httpx2")
+NEVER = (*SERVER, "litestar", "uvloop", "structlog", "httpx2", "python_socks")
 LARGE = ("grpc", "google.protobuf", "cryptography", "yaml", "http.client")
 NOT_FOR_HTTP = (*NEVER, "rich", *LARGE, "decube.config")
 NOT_FOR_REST = (*NOT_FOR_HTTP, "asyncio", "msgspec", "logging")

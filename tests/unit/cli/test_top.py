@@ -38,7 +38,7 @@ RESPONSES: dict[str, Any] = {
 }
 
 
-class OlderServer(BaseHTTPRequestHandler):
+class CannedServer(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         found = RESPONSES.get(self.path.partition("?")[0])
         body = found or {"error": {"code": "unknown_route", "message": "no such route"}}
@@ -48,21 +48,13 @@ class OlderServer(BaseHTTPRequestHandler):
 
 
 def run_top(tmp_path: Path) -> list[str]:
-    with HTTPServer(("127.0.0.1", 0), OlderServer) as server:
+    with HTTPServer(("127.0.0.1", 0), CannedServer) as server:
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         environment = {"DECUBE_ADDRESS": f"127.0.0.1:{server.server_port}", "HOME": str(tmp_path)}
         done = InnerCli(environment)("top")
         server.shutdown()
     assert done.returncode == 0, done.stderr
     return done.stdout.splitlines()
-
-
-def test_top_works_with_a_server_that_lists_no_problems(tmp_path: Path) -> None:
-    assert run_top(tmp_path) == [
-        "old: healthy",
-        "pods: 3, 1 unhealthy",
-        "problems: unknown: the server is too old to list them",
-    ]
 
 
 @pytest.mark.parametrize("unknown", [{"hidden_sources": ["kubernetes"]}, {"problems": [FAILED]}])

@@ -46,6 +46,7 @@ CLUSTER_OPTIONS = (
 )
 MAPPED_PORTS = "unit/daemon/test_node_state.py::test_mapped_ports_are_advertised"
 
+DEFAULTS = "unit/config/test_changed_defaults.py"
 AUDIT = "unit/access/audit/test_opening.py"
 AUDIT_LIMITS = f"{AUDIT}::test_the_settings_limit_bodies_and_files"
 
@@ -84,6 +85,8 @@ KEY_TESTS = {
     "test_all_namespaces_share_a_quota",
     "orchestrator.image_retention": "integration/cluster_images/test_commands.py::"
     "test_the_leader_collects_an_unused_image",
+    "orchestrator.default_backups": "integration/backups/test_defaults.py::"
+    "test_the_default_schedule_stays_off",
     "orchestrator.terminal_pods_max": "unit/controllers/"
     "test_pod_garbage_collector.py::test_evicted_and_then_the_oldest_pods_are_deleted",
     "orchestrator.node_timeout": "integration/orchestrator/test_node_lifecycle.py::"
@@ -127,7 +130,7 @@ KEY_TESTS = {
     "jobs.secret_key_file": "integration/jobs/test_definitions.py::"
     "test_the_key_file_of_the_settings_encrypts_secrets",
     **{
-        f"jobs.notifications.{name}": NOTIFICATIONS
+        f"notifications.{name}": NOTIFICATIONS
         for name in (
             "allowed_networks",
             "signing_secret",
@@ -167,6 +170,10 @@ KEY_TESTS = {
     "etcd.heartbeat_interval": CLUSTER_OPTIONS,
     "etcd.election_timeout": CLUSTER_OPTIONS,
     "cluster.own_address": CLUSTER_OPTIONS,
+    "cluster.allow_short_secret": f"{DEFAULTS}::test_only_an_earlier_server_keeps_a_short_secret",
+    "store.default_sslmode": f"{DEFAULTS}::test_an_earlier_server_keeps_its_connection_to_postgres",
+    "access.token_ttl": "unit/access/test_token_lifetimes.py::"
+    "test_only_tokens_of_users_expire_by_default",
     "cluster.secret": CLUSTER_OPTIONS,
     "cluster.previous_secret": CLUSTER_OPTIONS,
     "cluster.secret_file": "integration/daemon/test_cluster_secret.py::"
@@ -226,13 +233,9 @@ KEY_TESTS = {
     "test_special_addresses_and_redirects_are_not_reached",
     "jobs.git.use_proxy": f"{GIT_HOSTS}::test_the_proxy_is_used_only_on_request",
     "jobs.git.timeout": f"{GIT_HOSTS}::test_a_missing_git_and_a_silent_host_are_problems",
-    **dict.fromkeys(
-        (path for path in keys() if path.startswith("notifications.")),
-        "unit/notifications/test_settings.py::test_the_section_wins_over_its_earlier_name",
-    ),
     "alerts.delay": "integration/alerts/test_one_server.py::"
     "test_a_failing_snapshot_causes_one_mail_and_one_when_resolved",
-    "jobs.notifications.use_proxy": "unit/jobs/notifications/test_settings.py::"
+    "notifications.use_proxy": "unit/jobs/notifications/test_settings.py::"
     "test_webhooks_use_the_proxy_only_on_request",
     "api.rest.idle_timeout": f"{SETTINGS}::test_an_idle_connection_to_rest_is_closed",
     "api.rest.timeout": LIMITS_OF_REST,
@@ -246,14 +249,12 @@ KEY_TESTS = {
     "snapshot.enabled": f"{SNAPSHOTS}::test_a_disabled_schedule_creates_no_snapshots",
     "snapshot.interval": f"{SNAPSHOTS}::test_the_schedule_keeps_the_configured_number",
     "snapshot.retention_count": f"{SNAPSHOTS}::test_the_schedule_keeps_the_configured_number",
-    "snapshot.anonymous_count_max": "integration/access/test_anonymous_snapshots.py::"
-    "test_a_script_without_a_token",
+    "snapshot.retention_periods": "unit/snapshots/test_retention.py::"
+    "test_a_chosen_count_is_all_that_stays_unless_periods_are_chosen_too",
+    "snapshot.encryption.mode": "unit/snapshots/test_opening.py::"
+    "test_when_the_cluster_secret_encrypts",
     "snapshot.backup_bytes_max": "integration/backups/test_servers.py::"
     "test_a_namespace_cannot_exceed_its_quota",
-    "snapshot.anonymous_bytes_max": "integration/access/test_anonymous_snapshots.py::"
-    "test_the_size_of_anonymous_snapshots_is_limited",
-    "snapshot.anonymous_retention": "integration/access/test_anonymous_snapshots.py::"
-    "test_a_script_outlasts_the_limit",
     "snapshot.compression": f"{SNAPSHOTS}::test_location_and_compression_follow_the_settings",
     "snapshot.metadata_credentials": "unit/snapshots/test_opening.py::"
     "test_the_setting_allows_the_metadata_service",

@@ -28,6 +28,11 @@ RELEASED = Path(__file__).parent / "data" / "released.yaml"
 
 # A valid value other than the default, as in the environment.
 CHOSEN = {
+    "snapshot.retention_periods": "daily=3,monthly=12",
+    "snapshot.encryption.mode": "never",
+    "orchestrator.default_backups": "never",
+    "store.default_sslmode": "prefer",
+    "cluster.allow_short_secret": "true",
     "orchestrator.pod_network": "10.42.0.0/16",
     "orchestrator.service_network": "10.43.0.0/16",
     "orchestrator.cluster_domain": "shop.internal",
@@ -50,8 +55,6 @@ CHOSEN = {
     "jobs.insecure": "true",
     "etcd.auth_token": "jwt,sign-method=RS256,priv-key=/key",
     "jobs.proctor_api": "true",
-    "jobs.notifications.use_proxy": "true",
-    "jobs.notifications.mail_server": "smtps://mail.example:465",
     "notifications.use_proxy": "true",
     "notifications.mail_server": "smtps://mail.example:465",
     "jobs.git.use_proxy": "true",
@@ -90,10 +93,9 @@ CHOSEN_LISTS = {
     "api.rest.cors_headers": ("If-Match, X-My", ("If-Match", "X-My")),
     "api.rest.allowed_hosts": ("a.example,b", ("a.example", "b")),
     "jobs.vault.namespace_paths": ("kv/{namespace}/", ("kv/{namespace}",)),
-    "notifications.allowed_networks": ("10.0.0.0/8", ("10.0.0.0/8",)),
     "jobs.git.allowed_networks": ("10.0.0.0/8", ("10.0.0.0/8",)),
     "jobs.vault.global_paths": ("kv/a, kv/b", ("kv/a", "kv/b")),
-    "jobs.notifications.allowed_networks": (
+    "notifications.allowed_networks": (
         "127.0.0.0/8, ::1",
         ("127.0.0.0/8", "::1/128"),
     ),
@@ -302,6 +304,9 @@ def test_variables_of_clients_and_kubernetes_are_ignored() -> None:
     load(
         environment={
             "DECUBE_ADDRESS": "http://127.0.0.1:8080",
+            "DECUBE_BUILDER": "podman",
+            "DECUBE_COMMIT": "0a1b2c3",
+            "DECUBE_SCRIPTS": "/scripts",
             "DECUBE_ENDPOINTS": "127.0.0.1:2379",
             "DECUBE_SERVICE_HOST": "10.0.0.1",
             "DECUBE_SERVICE_PORT_REST": "8080",

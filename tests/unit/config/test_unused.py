@@ -43,8 +43,8 @@ def keys_without_effect(environment: dict[str, str]) -> dict[str, str | None]:
             "api.grpc.enabled is false",
         ),
         (
-            {"DECUBE_JOBS_NOTIFICATIONS_MAIL_SENDER": "decube@example.com"},
-            "jobs.notifications.mail_sender",
+            {"DECUBE_NOTIFICATIONS_MAIL_USERNAME": "decube"},
+            "notifications.mail_username",
             "mail_server is empty",
         ),
         (

@@ -7,6 +7,7 @@ import pkgutil
 import re
 from importlib import import_module
 from pathlib import Path
+from typing import Never
 
 from tests.support.orchestrator.controllers import all_controllers
 from tests.support.parts import PACKAGES_OF_PARTS
@@ -16,6 +17,9 @@ from decube import controllers
 from decube.controllers import api_server
 from decube.controllers.manager import controller_names
 from decube.controllers.runtime.controller import BaseController
+from decube.controllers.volume_snapshots.kinds import SnapshotKinds
+from decube.controllers.volume_snapshots.manager import new_snapshot_controllers
+from decube.kube.kinds import PODS
 from decube.registry.cache.watch_caches import WatchCacheManager
 
 
@@ -30,11 +34,16 @@ def defined_controllers() -> set[type]:
     }
 
 
+async def ask_nobody(*_: object) -> Never:
+    raise NotImplementedError
+
+
 async def test_each_controller_is_listed_once_under_its_own_name() -> None:
     """The name came from the kind, so four controllers were `persistentvolume-controller`."""
     async with embedded() as store:
         by_default = all_controllers(WatchCacheManager(store))
         listed = all_controllers(WatchCacheManager(store), pool=("192.0.2.1",))
+    listed += new_snapshot_controllers(SnapshotKinds(PODS, PODS, PODS), ask_nobody)
     assert {type(controller) for controller in listed} == defined_controllers()
     assert len({controller.name for controller in listed}) == len(listed)
     optional = (
@@ -60,6 +69,7 @@ def test_only_the_part_starts_controllers() -> None:
 
     runner = "controllers/runtime/runner.py"
     assert users_of("ReconcileLoop") == {runner}
-    # The kinds of charts exist only while their add-on is enabled.
-    assert users_of("run_controller") == {runner, "orchestrator/charts/activation.py"}
-    assert users_of("controller_task_factories") == {runner, "orchestrator/part.py"}
+    # These start when their feature is first used.
+    on_demand = {"orchestrator/charts/activation.py", "controllers/volume_snapshots/activation.py"}
+    assert users_of("run_controller") == {runner, *on_demand}
+    assert users_of("controller_task_factories") == {runner, "orchestrator/leader.py"}

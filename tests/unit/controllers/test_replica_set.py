@@ -2,14 +2,23 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING
 
+import pytest
 from tests.support.orchestrator.controllers import Json, indexers_of, snapshot_of
 
+from decube.agent.node_state.admission import PodRejection
 from decube.controllers.replica_set import ReplicaSetController
 from decube.controllers.runtime.plan import CreateStep, DeleteStep, ReconcilePlan, UpdateStep
 from decube.controllers.runtime.snapshot import CacheSnapshot
+from decube.controllers.stateful_set.controller import StatefulSetController
 from decube.kube.metadata import new_controller_reference
+from decube.kube.placement.pods import SURGE
+from decube.model.timestamps import rfc3339
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
@@ -147,3 +156,67 @@ def test_adoption_replaces_another_reference_to_the_same_owner() -> None:
     adoption = plan(item, orphan).steps[0]
     assert isinstance(adoption, UpdateStep)
     assert adoption.mutate(orphan) == pod("a", item)
+
+
+def rejected(owner: Json, name: str, age_s: int) -> Json:
+    item = pod(name, owner, status=PodRejection("SysctlForbidden", "forbidden").status(pod(name)))
+    item["metadata"]["creationTimestamp"] = rfc3339(NOW - timedelta(seconds=age_s))
+    return item
+
+
+@pytest.mark.parametrize(
+    ("ages_s", "delay_s", "deleted"),
+    [
+        ((0, 0, 0), 1, 0),
+        ((1,), None, 0),
+        ((4, 3, 1), 3, 0),
+        (range(4, 30), 60, 0),
+        (range(64, 74), None, 3),
+    ],
+)
+def test_rejected_pods_are_replaced_after_a_growing_delay(
+    ages_s: Iterable[int], delay_s: int | None, deleted: int
+) -> None:
+    """A forbidden sysctl made 15 failed pods a second, without end."""
+    item = replica_set(3)
+    found = plan(item, *(rejected(item, f"p{n}", age_s) for n, age_s in enumerate(ages_s)))
+    assert found.requeue_after_s == delay_s
+    assert any(isinstance(step, CreateStep) for step in found.steps) == (delay_s is None)
+    assert sum(isinstance(step, DeleteStep) for step in found.steps) == deleted
+
+
+def test_a_pod_that_has_started_ends_the_backoff() -> None:
+    item = replica_set(2)
+    earlier = (rejected(item, f"p{age_s}", age_s) for age_s in range(1, 5))
+    steps = plan(item, *earlier, pod("a", item, status={"phase": "Running"})).steps
+    assert any(isinstance(step, CreateStep) for step in steps)
+
+
+def test_a_stateful_set_keeps_a_rejected_pod_for_a_while() -> None:
+    item = replica_set(1) | {"kind": "StatefulSet"}
+    item["spec"] |= {
+        "podManagementPolicy": "OrderedReady",
+        "updateStrategy": {"type": "RollingUpdate"},
+        "revisionHistoryLimit": 10,
+    }
+    for age_s, delay_s in ((3, 7), (10, None)):
+        found = StatefulSetController().plan(
+            item, snapshot_of(NOW, item, rejected(item, "web-0", age_s))
+        )
+        assert found.requeue_after_s == delay_s
+        assert any(isinstance(step, DeleteStep) for step in found.steps) == (delay_s is None)
+
+
+@pytest.mark.parametrize(
+    ("replicas", "surges", "deleted"), [(2, 1, 0), (3, 1, 0), (2, 2, 1), (0, 1, 3)]
+)
+def test_one_surge_pod_is_tolerated_and_counts_once_a_replica_is_missing(
+    replicas: int, surges: int, deleted: int
+) -> None:
+    item = replica_set(replicas)
+    pods = [pod(f"pod-{number}", item) for number in range(2 + surges)]
+    for surge in pods[2:]:
+        surge["metadata"]["annotations"] = {SURGE: "true"}
+    steps = plan(item, *pods).steps
+    assert sum(isinstance(step, DeleteStep) for step in steps) == deleted
+    assert not any(isinstance(step, CreateStep) for step in steps)

@@ -12,6 +12,7 @@ from decube.controllers.daemon_set.controller import DaemonSetController
 from decube.controllers.daemon_set.placement import (
     DaemonNodeMatcher,
     NodeEligibility,
+    pin_pod_to_node,
     summarize_node,
     tolerations_with_daemon_defaults,
 )
@@ -27,6 +28,7 @@ from decube.kube.metadata import new_controller_reference
 from decube.kube.workloads import REVISION_HASH_LABEL
 
 NOW = datetime(2026, 1, 1, 0, 1, tzinfo=UTC)
+ADDON = {"decube.io/addon": "ingress"}
 READY = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
 
 
@@ -380,6 +382,27 @@ def test_only_a_rolling_update_surges(strategy: str, created_count: int) -> None
     ending["metadata"]["deletionTimestamp"] = "2026-01-01T00:01:30Z"
     steps = DaemonSetController().plan(item, snapshot_of(NOW, item, node("a"), ending)).steps
     assert [step.kind for step in steps].count(PODS) == created_count
+
+
+@pytest.mark.parametrize(
+    ("labels", "scheduled", "deleted"),
+    [({}, "", ["a"]), (ADDON, "", []), (ADDON, "True", []), (ADDON, "False", ["a"])],
+)
+def test_an_add_on_keeps_its_unready_pod_until_the_new_one_serves_or_needs_the_room(
+    labels: Json, scheduled: str, deleted: list[str]
+) -> None:
+    """After one failed probe, a node that could not pull the new Traefik had none at all."""
+    new = pod("surge", ready=False, mark="new")
+    new["spec"]["nodeName"] = "a" * (scheduled == "True")
+    pin_pod_to_node(new["spec"], "a")
+    new["status"]["conditions"] = [{"type": "PodScheduled", "status": scheduled}] * bool(scheduled)
+    pods = [PodSummary.from_pod(pod("a", ready=False)), PodSummary.from_pod(new)]
+    strategy = {"rollingUpdate": {"maxSurge": 1}}
+    item: Json = {"metadata": {"labels": labels}, "spec": {"updateStrategy": strategy}}
+    fits = {"a": NodeEligibility(should_run=True, should_continue_running=True)}
+    daemons = DaemonSetRolloutPlanner(item, pods, fits, {"new"}, NOW)
+    daemons.plan_one_pod_per_node()
+    assert [pod.name for pod in daemons.pods_to_delete] == deleted
 
 
 def test_a_daemon_set_is_requeued_when_its_surge_pod_becomes_available() -> None:

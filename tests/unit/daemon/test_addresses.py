@@ -9,9 +9,9 @@ import pytest
 
 from decube.config.listeners import ConfiguredAddress
 from decube.daemon.listeners import resolve_free_address, translate_listen_errors
-from decube.daemon.node_state import advertised_address
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.net.addresses import Address
+from decube.server_state import advertised_address
 
 EVERYWHERE = "0.0.0.0"  # noqa: S104 - the test opens no listener
 

@@ -16,6 +16,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from decube.config import data_path
+from decube.config.data_path import choose_path
 from decube.daemon import data_directory
 from decube.daemon.data_directory import (
     INCARNATION_FILE,
@@ -23,7 +25,6 @@ from decube.daemon.data_directory import (
     NODE_FILE,
     DataDirectory,
     Incarnation,
-    choose_path,
     list_entries,
 )
 from decube.kit.exit_codes import ExitCode, StartFailure
@@ -38,7 +39,7 @@ def test_a_user_without_a_home_gets_the_system_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A container with a user that /etc/passwd does not contain got a traceback."""
-    monkeypatch.setattr(data_directory, "SYSTEM_DIRECTORY", tmp_path / "absent" / "decube")
+    monkeypatch.setattr(data_path, "SYSTEM_DIRECTORY", tmp_path / "absent" / "decube")
     monkeypatch.delenv("HOME", raising=False)
     monkeypatch.setattr(os, "getuid", lambda: 4_000_000_000)
     assert choose_path("", {}) == tmp_path / "absent" / "decube"
@@ -116,7 +117,7 @@ def test_the_configured_directory_is_used_unchanged(tmp_path: Path) -> None:
 def test_the_system_directory_is_the_default_where_it_is_writable(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(data_directory, "SYSTEM_DIRECTORY", tmp_path / "decube")
+    monkeypatch.setattr(data_path, "SYSTEM_DIRECTORY", tmp_path / "decube")
     assert choose_path("", {}) == tmp_path / "decube"
     assert not any(tmp_path.iterdir()), "`decube health` created the directory"
 
@@ -128,7 +129,7 @@ def test_the_system_directory_is_the_default_where_it_is_writable(
 def test_the_second_default_is_the_users_state_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, state: str, expected: str
 ) -> None:
-    monkeypatch.setattr(data_directory, "SYSTEM_DIRECTORY", tmp_path / "absent" / "decube")
+    monkeypatch.setattr(data_path, "SYSTEM_DIRECTORY", tmp_path / "absent" / "decube")
     monkeypatch.setenv("HOME", str(tmp_path))
     chosen = str(choose_path("", {"XDG_STATE_HOME": state}))
     assert chosen == (expected if expected != "~" else f"{tmp_path}/.local/state/decube")

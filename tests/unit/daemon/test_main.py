@@ -13,7 +13,7 @@ import httpx2
 import pytest
 
 from decube.config.load import LoadedSettings, load
-from decube.daemon import application
+from decube.daemon import server
 from decube.daemon.data_directory import DataDirectory
 from decube.daemon.main import run
 from decube.kit.errors import Corrupt
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterator
     from pathlib import Path
 
-    from decube.daemon.application import Application
-    from decube.daemon.node_state import NodeState
+    from decube.daemon.server import Application
+    from decube.server_state import NodeState
 
 
 @pytest.fixture
@@ -99,13 +99,13 @@ def replace_tasks(
     monkeypatch: pytest.MonkeyPatch, work: Callable[[NodeState], Coroutine[Any, Any, None]]
 ) -> None:
     """Replace the server's background tasks with one."""
-    open_application = application.open_application
+    open_application = server.open_application
 
     async def open_with_task(facts: NodeState, *others: object) -> Application:
         opened = await open_application(facts, *others)
         return opened._replace(tasks=(Task("work", lambda: work(facts)),))
 
-    monkeypatch.setattr(application, "open_application", open_with_task)
+    monkeypatch.setattr(server, "open_application", open_with_task)
 
 
 async def wait_until_ready(directory: Path) -> None:

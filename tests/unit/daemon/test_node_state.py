@@ -9,8 +9,8 @@ from prometheus_client import CollectorRegistry
 
 from decube.config.load import load
 from decube.daemon.api.rest import NodeRoutes
-from decube.daemon.node_state import NodeState, SoleLeader
 from decube.kit.net.addresses import Address
+from decube.server_state import NodeState, SoleLeader
 
 BOUND = Address("127.0.0.1", 7)
 

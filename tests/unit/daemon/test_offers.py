@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from typing import override
 
 import pytest
 from tests.support.store.backends import embedded
-from typing_extensions import override
 
 from decube.daemon.recovery.offers import SnapshotOffers
 from decube.kit.clock import ManualClock, SystemClock

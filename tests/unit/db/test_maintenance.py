@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.store.backends import embedded
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 
     from decube.store.protocol import Store
 
-T = TypeVar("T")
 TTL_S = 60
 
 
@@ -32,7 +31,7 @@ class RenewalsStore(DelegatingStore):
         super().__init__(store)
         self.renewals: asyncio.Queue[str] = asyncio.Queue()
 
-    async def _call(self, operation: str, call: Callable[[Store], Awaitable[T]]) -> T:
+    async def _call[T](self, operation: str, call: Callable[[Store], Awaitable[T]]) -> T:
         try:
             return await call(self._store)
         finally:
@@ -80,7 +79,7 @@ async def test_a_waiter_replaces_a_lease_that_it_has_lost(*, is_revoked: bool) -
     """After an outage it failed, or took the lock with a lease that nothing renewed."""
 
     class NoRenewals(DelegatingStore):
-        async def _call(self, operation: str, call: Callable[[Store], Awaitable[T]]) -> T:
+        async def _call[T](self, operation: str, call: Callable[[Store], Awaitable[T]]) -> T:
             if operation == "lease_keep_alive":
                 raise Unavailable("the server restarts")
             if operation == "txn":
@@ -108,7 +107,7 @@ async def test_a_waiter_replaces_a_lease_that_it_has_lost(*, is_revoked: bool) -
 
 async def test_a_release_wakes_one_waiter_of_a_client() -> None:
     class RecordingStore(DelegatingStore):
-        async def _call(self, operation: str, call: Callable[[Store], Awaitable[T]]) -> T:
+        async def _call[T](self, operation: str, call: Callable[[Store], Awaitable[T]]) -> T:
             operations.append(operation)
             return await call(self._store)
 

@@ -10,7 +10,7 @@ import pytest
 from decube.doctor.checks import machine
 from decube.doctor.checks.cluster import check_server
 from decube.doctor.checks.network import is_proxied
-from decube.doctor.checks.problems import warnings_for_problems
+from decube.doctor.checks.problems import results_for_problems
 from decube.doctor.findings import Check, Result, run_checks
 from decube.doctor.redaction import Redactor
 from decube.doctor.target import Target
@@ -143,7 +143,7 @@ def test_checks_that_fail_alike_share_one_warning() -> None:
         for kind, resource in (("Check", "problems"), ("Pod", "pods"))
         for name in ("a", "b")
     ]
-    assert warnings_for_problems(problems) == [
+    assert results_for_problems(problems) == [
         Result("warning", message, "")
         for message in ("Pod a: fails", "Pod b: fails", "Check a, b: fails")
     ]

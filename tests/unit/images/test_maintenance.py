@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-import shutil
+import base64
+import gzip
 import zlib
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
@@ -11,13 +12,13 @@ import pytest
 from tests.support.orchestrator.image_archives import image_config
 from tests.support.store.backends import embedded
 
-from decube.agent.host_stats import _EVICTION_THRESHOLD
 from decube.images.server.directory import ImageDirectory, digest_of
 from decube.images.server.maintenance import ImageMaintenance
 from decube.images.server.service import ImageCluster, ImageLimits, ImageService, Namespace
 from decube.images.types import PushRequest
 from decube.kit.clock import ManualClock
-from decube.kit.errors import Invalid, Unavailable
+from decube.kit.disk_reserve import NoSpace, read_disk
+from decube.kit.errors import Conflict, Invalid, Unavailable
 from decube.kube.kinds import built_in_kinds
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
 
@@ -82,6 +83,39 @@ async def test_only_images_that_nothing_of_their_namespace_names_are_collected(
     assert server.service.directory.size_of(SHOP.uid, digest_of(b"foreign")) is None
 
 
+def encoded(content: str | bytes) -> str:
+    return base64.b64encode(content.encode() if isinstance(content, str) else content).decode()
+
+
+async def test_an_image_that_only_an_encoded_or_unserved_object_names_stays(server: Server) -> None:
+    """Images that only a Secret or Helm's history named were removed, with their only copy."""
+    objects, names = "/decube/kubernetes", ("secret", "helm", "values", "unserved", "script")
+    secret, helm, values, unserved, script = [await server.push(name) for name in names]
+    await server.push("unused")
+    release = encoded(encoded(gzip.compress(f'{{"manifest":"image: {helm}"}}'.encode())))
+    for key, value in {
+        "core/secrets/shop/settings": encoded(f"IMAGE={secret}"),
+        "core/secrets/shop/sh.helm.release.v1.web.v1": release,
+        "core/configmaps/shop/values": values.partition("@")[2],
+        "example.org/widgets/shop/one": unserved,
+    }.items():
+        await server.put(f"{objects}/{key}", f'{{"data":{{"key":"{value}"}}}}')
+    archive = Put(b"/decube/job-scripts/0a1b", zlib.compress(f"run {script}".encode() * 9))
+    await server.store.txn(Txn(success=(archive,)))
+    assert await server.states_after_retention() == dict.fromkeys(names, "Ready")
+
+
+@pytest.mark.parametrize("value", ['{"encrypted":"0a1b"}', '{"metadata":{"na'])
+async def test_an_unreadable_object_may_need_any_image(server: Server, value: str) -> None:
+    digest = (await server.push("web")).partition("@")[2]
+    await server.put(key := "/decube/kubernetes/core/secrets/shop/settings", value)
+    assert await server.states_after_retention() == {"web": "Ready"}
+    with pytest.raises(Conflict, match="settings, which cannot be read"):
+        await server.service.remove(SHOP, digest)
+    await server.put(key, "{}")
+    assert await server.states_after_retention() == {}
+
+
 @pytest.mark.parametrize("is_in_snapshot", [False, True])
 async def test_a_restore_never_deletes_an_image(server: Server, *, is_in_snapshot: bool) -> None:
     reference = await server.push("web")
@@ -111,6 +145,14 @@ async def test_a_damaged_blob_is_not_served_and_is_reported(server: Server) -> N
     assert await server.maintenance.find_problems("one") == []
 
 
+async def test_a_damaged_row_is_written_again(server: Server) -> None:
+    """Its image counted as absent for ever, and could not even be pushed again."""
+    digest = (await server.push("web")).partition("@")[2]
+    await server.maintenance.synchronize()
+    await server.put(f"/decube/images/{SHOP.uid}/{digest}", "{")
+    assert await server.states_after_retention() == {"web": "Recovered"}
+
+
 async def test_an_upload_continues_where_the_server_is(server: Server) -> None:
     async def upload(offset: int, chunk: bytes) -> int:
         return await server.service.upload(
@@ -133,9 +175,9 @@ async def test_only_its_own_abandoned_files_are_deleted(server: Server, tmp_path
     assert server.service.directory.files() == {}
 
 
-def test_images_never_take_the_space_whose_lack_evicts_pods(tmp_path: Path) -> None:
-    disk, (fraction, bytes_max) = shutil.disk_usage(tmp_path), _EVICTION_THRESHOLD
-    with pytest.raises(Unavailable, match="no room"):
-        ImageDirectory(tmp_path).require_room(
-            disk.free - int(min(disk.total * fraction, bytes_max))
+async def test_images_never_take_the_space_whose_lack_evicts_pods(tmp_path: Path) -> None:
+    disk = read_disk(tmp_path)
+    with pytest.raises(NoSpace, match="the image needs"):
+        await ImageDirectory(tmp_path).ensure_room(
+            disk.free.size_bytes - disk.eviction_threshold.size_bytes
         )

@@ -5,12 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from cryptography.hazmat.primitives.asymmetric.ed448 import Ed448PrivateKey
-from tests.support.access.certificates import self_signed
 
 from decube.installation.configuration import ServerSettings, read_options, resolve_settings
 from decube.installation.layout import Installation, Layout
-from decube.installation.upgrade.checks import describe_own_release
 from decube.kit.errors import Conflict, Invalid
 
 INSTALLATION = Installation(name="m1", host="10.0.0.1", roles=("server",))
@@ -52,8 +49,8 @@ def test_set_overrides_config_which_overrides_the_defaults(layout: Layout, encod
 
 @pytest.mark.parametrize("value", ["no", "010", "1:30", "a: b # c", "null", "12"])
 def test_the_file_keeps_text_that_yaml_would_interpret(layout: Layout, value: str) -> None:
-    settings = resolve(layout, f"jobs.notifications.mail_password={value}").settings
-    assert settings.jobs.notifications.mail_password == value
+    settings = resolve(layout, f"notifications.mail_password={value}").settings
+    assert settings.notifications.mail_password == value
 
 
 @pytest.mark.parametrize(
@@ -102,15 +99,3 @@ def test_a_server_with_an_ipv6_address_listens_on_ipv6(layout: Layout) -> None:
     installation = Installation(name="m1", host="fd00::1", roles=("server",))
     server = resolve_settings(layout, installation, {})
     assert {address.host for address in server.listeners().values()} == {"::"}
-
-
-def test_an_upgrade_names_an_unsupported_key(layout: Layout) -> None:
-    """The new release accepted the configuration, and then did not start."""
-    pair = self_signed(layout.root, Ed448PrivateKey.generate())
-    layout.settings.write_text(resolve(layout).text)
-    variables = {"ISSUE_CERTIFICATES": "false", "TLS_ENABLED": "true", "KEY_FILE": pair.key_file}
-    variables |= {"CERT_FILE": pair.cert_file, "CA_FILE": pair.cert_file}
-    lines = (f"DECUBE_SECURITY_{name}={value}\n" for name, value in variables.items())
-    layout.environment.write_text("".join(lines))
-    with pytest.raises(Invalid, match=r"security\.key_file: .*Ed448"):
-        describe_own_release(layout, INSTALLATION)

@@ -145,12 +145,12 @@ def test_versions_compare_by_number_and_build() -> None:
 @pytest.mark.parametrize(
     ("own", "accepted", "rejected"),
     [
-        ("0.1.9", ["0.1.0", "0.2.5", ""], ["0.3.0", "0.0.9"]),
-        ("0.12.0", ["0.1.0.post20261219120000", "0.9.0", "0.13.7"], ["0.14.0", "1.0.0"]),
-        ("1.0.0", ["0.1.0", "0.40.0", "1.1.0"], ["1.2.0", "2.0.0"]),
+        ("0.9.0", ["0.7.0", "0.10.5", ""], ["0.11.0", "0.6.9", "0.1.0.post20261219120000"]),
+        ("0.12.0", ["0.7.0.post20261219120000", "0.9.0", "0.13.7"], ["0.14.0", "1.0.0"]),
+        ("1.0.0", ["0.7.0", "0.40.0", "1.1.0"], ["1.2.0", "2.0.0"]),
     ],
 )
-def test_a_version_accepts_all_earlier_ones_and_the_next(
+def test_a_version_accepts_those_from_0_7_up_to_the_next(
     own: str, accepted: list[str], rejected: list[str]
 ) -> None:
     assert [version for version in accepted + rejected if may_be_mixed(version, own)] == accepted

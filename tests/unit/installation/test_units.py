@@ -51,7 +51,11 @@ def test_the_server_has_the_sandbox_of_the_unit_in_deploy(tmp_path: Path) -> Non
     }
     own = {"Description", "ExecStart", "StateDirectory", "StateDirectoryMode"}
     assert changed == {*own, "RestrictSUIDSGID"}  # A directory outside may be shared by a group.
-    assert installed["ReadWritePaths"] == ["/var/lib/decube", '"/srv/100%% safe"']
+    assert installed["ReadWritePaths"] == [
+        "/var/lib/decube",
+        '"/srv/100%% safe"',
+        "-/mnt -/media -/srv -/var/backups",
+    ]
     assert installed["InaccessiblePaths"] == ["-/var/lib/decube/agent"]
     assert not units.is_written_by_decube(by_hand)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import platform
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING
 
 import pytest
 from msgspec.structs import replace
@@ -14,19 +14,16 @@ from decube.installation.minisign import create_key_pair
 from decube.installation.release_keys import read_key_options
 from decube.installation.updater import health, upgrading
 from decube.installation.updater.connection import ClusterConnection
-from decube.installation.updater.draining import plan_evictions
 from decube.installation.updater.offer import describe_files
 from decube.installation.updater.state import Context, State
 from decube.installation.upgrade.preparation import UpgradeOptions, begin_upgrade
 from decube.kit.errors import Damaged, Denied, Invalid, NotFound, Unavailable
-from decube.kube.metadata import name_of
-from decube.machine_plans.types import Order, Work
+from decube.machine_updates.types import Order, Work
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.installation.release_keys import Keys
-    from decube.kube.api import Pod
 
 
 def new_key(file: Path) -> Keys:
@@ -107,26 +104,3 @@ def test_unusable_files_are_rejected_before_the_upload(tmp_path: Path) -> None:
     ):
         with pytest.raises((Invalid, Damaged), match=error):
             describe_files(paths, sign_key)
-
-
-def pod(name: str, owner: str = "ReplicaSet", phase: str = "Running", **spec: Any) -> Pod:  # noqa: ANN401
-    owners = [{"kind": owner, "controller": True}] if owner else []
-    metadata = {"name": name, "namespace": "shop", "ownerReferences": owners}
-    fields = {"containers": [{"name": "main"}], **spec}
-    return cast("Pod", {"metadata": metadata, "spec": fields, "status": {"phase": phase}})
-
-
-def test_a_drain_waits_for_jobs_and_loses_nothing_unasked() -> None:
-    def plan(pods: list[Pod], work: Work) -> list[list[str]]:
-        return [list(map(name_of, group)) for group in plan_evictions(pods, work)]
-
-    work = Work(action="reboot")
-    pods = [pod("web"), pod("daemon", "DaemonSet"), pod("job", "Job"), pod("old", "", "Failed")]
-    assert plan(pods, work) == [["web"], ["job"]]
-    pods += [pod("bare", ""), pod("cache", volumes=[{"name": "data", "emptyDir": {}}])]
-    with pytest.raises(
-        Invalid, match="--force for shop/bare and --delete-emptydir-data for shop/c"
-    ):
-        plan(pods, work)
-    forced = replace(work, force=True, delete_emptydir_data=True)
-    assert plan(pods, forced) == [["web", "job", "bare", "cache"], []]

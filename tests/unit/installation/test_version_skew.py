@@ -17,14 +17,14 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-def test_an_upgrade_accepts_the_first_version_and_the_next_one(tmp_path: Path) -> None:
+def test_an_upgrade_accepts_0_7_and_the_next_one(tmp_path: Path) -> None:
     def check(version: str) -> str:
         installation = Installation(name="m", host="127.0.0.1", roles=("executor",))
         target = Release(id="target", version=version, units={})
         return check_skew(Layout(tmp_path), installation, target)
 
     major, minor, *_ = parse_version(product_version()) or ()
-    assert check("0.1.0") == check(f"{major}.{minor + 1}.0") == ""
+    assert check("0.7.0") == check(f"{major}.{minor + 1}.0") == ""
     with pytest.raises(Conflict, match="up to the next minor one") as raised:
         check(f"{major}.{minor + 2}.0")
     assert "that release's own `decube upgrade`" in str(raised.value.details["hint"])

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import dataclasses
 from typing import TYPE_CHECKING, Any
 
+import msgspec
 import pytest
 from tests.support.jobs.queued_runs import queue
 from tests.support.store.backends import embedded
@@ -20,7 +20,7 @@ from decube.kit.errors import Invalid
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
 from decube.objects.codec import Codec, UnreadableRows
-from decube.store.types import RangeRequest
+from decube.store.types import KeyValue, RangeRequest
 
 if TYPE_CHECKING:
     from decube.objects.kind import Kind
@@ -35,17 +35,20 @@ def test_a_name_never_leaves_its_namespace(namespace: str, name: str) -> None:
 
 
 @pytest.mark.parametrize("kind", [JOBS, RUNS], ids=["jobs", "runs"])
-async def test_a_released_server_reads_only_the_global_objects(kind: Kind[Any]) -> None:
+async def test_an_object_has_the_namespace_of_its_job(kind: Kind[Any]) -> None:
     async with embedded() as store:
         for name in ("deploy", "shop/deploy"):
             jobs = DefinitionService(store, UnreadableRows())
             await jobs.create(name, JobSpec(command=("true",)), {})
             await queue(store, job=name)
         rows = (await store.range(RangeRequest(range=kind.scope()))).kvs
-    today = Codec(kind, UnreadableRows())
-    released = Codec(dataclasses.replace(kind, namespace_of=None), UnreadableRows())
-    assert [today.decode(row).metadata.namespace for row in rows] == ["", "shop"]
-    assert [released.decode_or_report(row) is None for row in rows] == [False, True]
+    codec = Codec(kind, UnreadableRows())
+    assert [codec.decode(row).metadata.namespace for row in rows] == ["", "shop"]
+    # 0.7.0 stored this mark in global objects that servers of 0.1 would misread.
+    stored = msgspec.json.decode(rows[0].value)
+    stored["metadata"]["namespace"] = "(needs DeCube 0.3: upgrade this server)"
+    marked = KeyValue(rows[0].key, msgspec.json.encode(stored), 1, 1, 1, 0)
+    assert codec.decode(marked).metadata.namespace == ""
 
 
 async def test_the_pages_of_a_namespace_have_no_id_of_another(

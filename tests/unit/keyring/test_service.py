@@ -11,12 +11,19 @@ import pytest
 from tests.support.access.keyring import keyring_of
 from tests.support.store.backends import embedded
 
+from decube.config.load import load
+from decube.config.secret_file import SecretLines
 from decube.keyring import row as rows
 from decube.keyring.keys import JOBS, KUBERNETES, SecretMissing, key_id
-from decube.keyring.secret_file import SecretLines
 from decube.keyring.service import KEPT_FILE, Keyring, KeyringOptions
 from decube.keyring.snapshots import SnapshotKeys
-from decube.keyring.sources import IDENTITY_FILE, JOBS_FILE, SECRET_FILE, write_secrets
+from decube.keyring.sources import (
+    IDENTITY_FILE,
+    JOBS_FILE,
+    SECRET_FILE,
+    SecretSources,
+    write_secrets,
+)
 from decube.keyring.values import list_encrypted_values
 from decube.kit.crypto.encryption import Encryption
 from decube.kit.errors import Invalid
@@ -370,3 +377,10 @@ async def test_a_deleted_file_is_written_again_with_the_earlier_secrets(
     (tmp_path / SECRET_FILE).unlink()
     await keyring.refresh()
     assert keyring.sources.read().secrets == (B, A)
+
+
+def test_a_secret_that_cannot_be_looked_for_is_not_absent(tmp_path: Path) -> None:
+    """A name that is too long fails also for root, as a broken disk would."""
+    sources = SecretSources(load(environment={}).settings, tmp_path / ("x" * 300))
+    with pytest.raises(Invalid, match=f"cannot read .*{SECRET_FILE}"):
+        sources.read()

@@ -24,11 +24,14 @@ def test_every_delay_is_within_its_jitter_and_the_maximum(
 ) -> None:
     policy = BackoffPolicy(initial_s=initial_s, max_s=10, factor=factor, jitter=jitter)
     backoff = Backoff(policy, seed=seed)
-    ceiling_s = initial_s
-    for _ in range(50):
+    for failures in range(50):
+        ceiling_s = min(initial_s * factor**failures, 10)
         delay_s = backoff.next_delay_s()
         assert ceiling_s * (1 - jitter) <= delay_s <= ceiling_s <= 10
-        ceiling_s = min(ceiling_s * factor, 10)
+
+
+def test_the_delay_after_countless_failures_is_the_maximum() -> None:
+    assert BackoffPolicy(max_s=5).ceiling_s(100_000) == 5
 
 
 def test_a_seed_determines_the_delays() -> None:

@@ -2,7 +2,7 @@
 
 from collections import OrderedDict
 
-import pytest
+lazy import pytest
 
 from decube.kit import patterns
 from decube.kit.patterns import cached_pattern, compile_pattern

@@ -70,6 +70,12 @@ def test_a_section_has_its_subsections() -> None:
     assert decube("manual", "tls#later-1").stdout == "## Later\n"
 
 
+def test_a_page_is_found_by_its_former_name() -> None:
+    (pages.PACKAGED / "docs/operate/custom-installation.md").write_text("# Custom\n\n## systemd\n")
+    assert decube("manual", "deploy").stdout.startswith("# Custom\n")
+    assert decube("manual", "deploy#systemd").stdout == "## systemd\n"
+
+
 def test_a_search_puts_guides_first() -> None:
     found = decube("manual", "rotat", "-o", "name").stdout.split()
     assert found == ["tls#rotate-certs", "backup#restore", "cli#decube-rotate", "changelog"]

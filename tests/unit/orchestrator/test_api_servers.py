@@ -33,18 +33,18 @@ async def test_each_server_knows_the_ports_and_addresses_of_all() -> None:
     assert first.find("10.0.0.2", "TCP", 8082) == second.find("10.0.0.2", "TCP", 8081) == "REST"
 
 
-async def test_servers_of_earlier_releases_are_known_to_accept_retired_machines() -> None:
-    record = b'{"info":{"name":"c","address":"","kubernetes_address":"c:1"},"is_leader":false}'
-    rows = [Put(API_SERVERS_PREFIX + host + b"/1", host + b" 1") for host in (b"c", b"d")]
-    rows.append(Put(b"/decube/kubernetes/servers-info/c/1", record))
-    clock, servers = ManualClock(), []
+async def test_a_server_writes_its_damaged_row_again() -> None:
+    """The other servers took it for stopped until it restarted."""
+    clock = ManualClock()
     async with embedded() as store:
-        await store.txn(Txn(success=tuple(rows)))
-        for host in "ab":
-            servers.append(PeerApiServerTracker(store, clock, lambda: False))
-            servers[-1].set_own_addresses(ServerAddress(host, 1), host, "")
-        tasks = [asyncio.create_task(server.run()) for server in servers]
-        await wait_until_asleep(clock, 2)
-        await servers[0].refresh_cached_server_list()
-        await cancel_and_wait(*tasks)
-    assert servers[0].servers_accepting_retired() == ["c", "d:1"]
+        server, other = (PeerApiServerTracker(store, clock, lambda: False) for _ in range(2))
+        server.set_own_addresses(ServerAddress("a", 1), "a", "")
+        task = asyncio.create_task(server.run())
+        await wait_until_asleep(clock, 1)
+        await store.txn(Txn(success=(Put(API_SERVERS_PREFIX + b"a/1", b"\xff"),)))
+        for _ in range(2):
+            await clock.advance(5)
+            await wait_until_asleep(clock, 1)
+        await cancel_and_wait(task)
+        await other.refresh_cached_server_list()
+    assert other.all_addresses() == (ServerAddress("a", 1),)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import json
 from typing import TYPE_CHECKING
 
@@ -11,9 +12,14 @@ from tests.support.orchestrator.charts import chart_repository
 
 from decube.orchestrator.charts.downloads import Downloader
 from decube.orchestrator.charts.failure import ChartFailure
-from decube.orchestrator.charts.helm import set_options
+from decube.orchestrator.charts.helm import set_options, switches_of
 from decube.orchestrator.charts.inputs import ChartInputs
-from decube.orchestrator.charts.repositories import choose_version, read_index_entries
+from decube.orchestrator.charts.repositories import (
+    choose_version,
+    fetch_archive,
+    read_index_entries,
+    registry_host,
+)
 from decube.orchestrator.options import ChartOptions
 
 if TYPE_CHECKING:
@@ -75,3 +81,26 @@ async def test_the_proxy_is_used_only_on_request(
         url = f"http://0.0.0.0:{address.partition(':')[2]}/charts/index.yaml"
         await Downloader(options, ChartInputs({})).get(url, 2**16, {})
     assert requested == [url if chart_use_proxy else "/charts/index.yaml"]
+
+
+async def test_an_index_can_point_to_a_registry(tmp_path: Path) -> None:
+    """Bitnami's does, and its charts failed to download."""
+    options = ChartOptions(directory=tmp_path, allowed_networks=("127.0.0.0/8",), use_proxy=False)
+    with chart_repository() as (address, _):
+        spec = {"chart": "greeter", "repo": f"http://{address}/registry", "plainHTTP": True}
+        with pytest.raises(ChartFailure, match="401"):  # Another origin gets no password.
+            await fetch_archive(options, ChartInputs(spec, login=b"reader:sesame"))
+        passing = ChartInputs(spec | {"authPassCredentials": True}, login=b"reader:sesame")
+        assert b"version: 3.0.0" in gzip.decompress(await fetch_archive(options, passing))
+
+
+def test_the_names_of_docker_hub_lead_to_its_registry() -> None:
+    names = ("docker.io", "index.docker.io", "registry-1.docker.io")
+    assert set(map(registry_host, names)) == {"registry-1.docker.io"}
+    assert registry_host("notdocker.io") == "notdocker.io"
+
+
+def test_conflicts_are_forced_only_with_server_side_apply() -> None:
+    forcing = {"forceConflicts": True}
+    assert switches_of(forcing) == ["--force-conflicts"]
+    assert switches_of(forcing | {"serverSide": "false"}) == ["--server-side=false"]

@@ -177,7 +177,9 @@ async def test_the_batch_ends_with_its_server_and_a_single_server_sends_none(
 
 
 @pytest.mark.parametrize("port", [3, 1], ids=["added", "in the place of a new one"])
-async def test_renewals_are_stored_while_an_older_server_runs(cluster: Cluster, port: int) -> None:
+async def test_renewals_are_stored_while_a_server_has_no_record(
+    cluster: Cluster, port: int
+) -> None:
     lease = (await cluster.store.lease_grant(3600)).id
     address = Put(ADDRESSES + b"127.0.0.1/%d" % port, b"127.0.0.1 %d" % port, lease)
     await cluster.store.txn(Txn(success=(address,)))
@@ -185,12 +187,6 @@ async def test_renewals_are_stored_while_an_older_server_runs(cluster: Cluster, 
     assert not await cluster.rows(BATCHES)
     await cluster.store.lease_revoke(lease)
     assert await cluster.stored_of_four_renewals(cluster.follower) == 0
-
-
-async def test_older_servers_can_read_the_addresses(cluster: Cluster) -> None:
-    """Release a9347073 failed on the JSON that was published beside them."""
-    addresses = [row.value for row in await cluster.rows(ADDRESSES)]
-    assert addresses == [b"127.0.0.1 1", b"127.0.0.1 2"]
 
 
 async def test_a_custom_object_is_not_taken_for_a_server(cluster: Cluster) -> None:

@@ -21,8 +21,13 @@ async def test_a_user_runs_one_plan_and_queues_two() -> None:
     tasks = [asyncio.create_task(plan(user)) for user in ("ann", "ann", "ann", "bob", "eve")]
     await asyncio.sleep(0)
     assert running == ["ann", "bob"]
-    with pytest.raises(StatusError, match="you have 3 unfinished plans"):
+    with pytest.raises(StatusError, match="ann has 3 unfinished plans"):
         await plan("ann")
+    tasks += [asyncio.create_task(plan(user)) for user in ("bob", "bob", "eve", "ada")]
+    await asyncio.sleep(0)
+    assert len(limiter) == 9, "the first plan of a tenant is admitted to a full queue"
+    with pytest.raises(StatusError, match="this server has 9 unfinished plans"):
+        await plan("eve")
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)

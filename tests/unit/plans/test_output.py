@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from decube.cli.orchestrator.plans.output import markdown_lines, terminal_lines
+from decube.cli.plans.output import markdown_lines, terminal_lines
 from decube.plans.types import Entry, PodChange, Report, Subject
 
 

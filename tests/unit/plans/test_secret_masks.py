@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from decube.kube.metadata import LAST_APPLIED_ANNOTATION
+from decube.model.addons import sites
 from decube.plans.secret_masks import SecretMask
 
 PLAIN = "hunter2"
@@ -54,3 +55,14 @@ def test_values_are_equal_only_if_they_were_and_only_within_a_plan() -> None:
 def test_the_credentials_of_a_registry_stay_json() -> None:
     masked = SecretMask().apply(secret(stringData={".dockerconfigjson": '{"auths": {}}'}))
     assert list(json.loads(masked["stringData"][".dockerconfigjson"])) == ["digest"]
+
+
+def test_the_users_of_a_password_stay_valid_or_invalid() -> None:
+    """Every such site seemed to be down already, so the deletion of its Secret was safe."""
+    user, _, hashed = (entry := sites.hash_user("someone", PLAIN)).partition(":")
+    mask = SecretMask()
+    data = mask.apply(secret(data={"users": b64encode(entry.encode()).decode()}))["data"]
+    (masked,) = sites.read_users(data)
+    assert (user in masked, hashed in masked) == (False, False)
+    with pytest.raises(ValueError, match="is not USER:HASH"):
+        sites.read_users(mask.apply(secret(data={"users": ENCODED}))["data"])

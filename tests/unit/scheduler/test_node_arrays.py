@@ -29,7 +29,7 @@ def array(*numbers: float) -> NodeValues:
 @pytest.mark.parametrize("name", ["add", "sub", "mul", "truediv", "floordiv"])
 def test_arithmetic_is_that_of_python(name: str) -> None:
     apply, left, right = getattr(operator, name), (0, 7, -7, 2**50 - 1), (5, 2, 2, 4)
-    assert list(apply(array(*left), array(*right))) == list(map(apply, left, right))
+    assert list(apply(array(*left), array(*right))) == list(map(apply, left, right, strict=False))
     assert list(apply(array(*left), 3)) == [apply(number, 3) for number in left]
 
 

@@ -18,7 +18,7 @@ async def test_a_cancelled_restore_stops_its_read_and_its_thread_first() -> None
     """Ctrl-C ended with `aclose(): asynchronous generator is already running`."""
     is_stalled, steps = asyncio.Event(), []
 
-    async def stalling() -> AsyncGenerator[bytes, None]:
+    async def stalling() -> AsyncGenerator[bytes]:
         yield b"first"
         is_stalled.set()
         await asyncio.Event().wait()

@@ -10,6 +10,7 @@ import pytest
 from decube.archives.encryption import Recipients
 from decube.archives.location.bucket import BucketLocation
 from decube.archives.settings import identity_matches_recipients
+from decube.config.load import load
 from decube.config.sections.snapshot import SnapshotSettings
 from decube.snapshots.locations import open_configured_location
 
@@ -39,3 +40,22 @@ def test_a_key_file_that_belongs_to_no_recipient_is_found(tmp_path: Path) -> Non
     assert identity_matches_recipients(Recipients.parse([str(own.to_public())]), str(file))
     assert not identity_matches_recipients(Recipients.parse([str(other.to_public())]), str(file))
     assert identity_matches_recipients(Recipients.parse([str(other.to_public())]), "")
+
+
+@pytest.mark.parametrize(
+    ("mode", "url", "has_keyring", "is_encrypted"),
+    [
+        ("auto", "s3://backups", True, True),
+        ("auto", "s3://backups", False, False),
+        ("auto", "/mnt/backups", True, False),
+        ("always", "/mnt/backups", False, True),
+        ("never", "s3://backups", True, False),
+    ],
+)
+def test_when_the_cluster_secret_encrypts(
+    mode: str, url: str, *, has_keyring: bool, is_encrypted: bool
+) -> None:
+    encryption = load(
+        flags=[("snapshot.encryption.mode", mode, "--set")]
+    ).settings.snapshot.encryption
+    assert encryption.uses_cluster_secret(url, has_keyring=has_keyring) is is_encrypted

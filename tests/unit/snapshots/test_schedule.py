@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
@@ -25,7 +25,7 @@ from decube.snapshots.locations import SnapshotIndex
 from decube.snapshots.metrics import SnapshotMetrics
 from decube.snapshots.problems import BackupState, find_failed_backup
 from decube.snapshots.service import SnapshotDraft, Snapshots
-from decube.snapshots.tasks.schedule import SchedulePlan, SnapshotSchedule
+from decube.snapshots.tasks.schedule import FIRST_DELAY_S, SchedulePlan, SnapshotSchedule
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
@@ -94,9 +94,10 @@ class Scene:
     async def write(self, value: str) -> None:
         await self.store.txn(Txn(success=(Put(b"key", value.encode()),)))
 
-    def start(self, plan: SchedulePlan = PLAN) -> None:
+    def start(self, plan: SchedulePlan = PLAN) -> SnapshotSchedule:
         schedule = SnapshotSchedule(self.service, self.store, plan, lambda: self.leads, self.clock)
         self.running = asyncio.create_task(schedule.run())
+        return schedule
 
     async def pass_time(self, seconds: float) -> None:
         """Advance the clock in steps, so that the schedule can do its work in between."""
@@ -163,6 +164,37 @@ async def test_a_snapshot_is_created_every_interval(scene: Scene) -> None:
     await scene.write("b")
     await scene.pass_time(1.1 * HOUR_S)
     assert await scene.kinds() == ["automatic"] * 2
+
+
+async def test_an_installation_gets_its_first_snapshot_soon(scene: Scene) -> None:
+    """It had none for an hour."""
+    scene.start(replace(PLAN, first_delay_s=lambda: FIRST_DELAY_S))
+    await scene.pass_time(60)
+    assert await scene.kinds() == ["automatic"]
+    await scene.write("a")
+    await scene.pass_time(0.5 * HOUR_S)
+    assert await scene.kinds() == ["automatic"]
+
+
+async def test_a_new_location_gets_a_snapshot_at_once(scene: Scene, tmp_path: Path) -> None:
+    """It stayed empty until the next interval."""
+    await scene.service.create(SnapshotDraft(kind="automatic"))
+    schedule = scene.start()
+    await scene.pass_time(60)
+    new = DirectoryLocation(tmp_path / "new")
+    scene.service.index.location = CombinedLocation(new, [EarlierLocation(scene.location, "old")])
+    schedule.use(replace(PLAN, location_changed_at=scene.clock.now()))
+    await scene.wait_until(lambda: any(tmp_path.glob("new/snapshots/*/manifest.json")))
+
+
+async def test_snapshots_after_backups_displace_no_scheduled_one(scene: Scene) -> None:
+    schedule = scene.start()
+    await scene.pass_time(1.2 * HOUR_S)
+    for value in "abc":
+        await scene.write(value)
+        schedule.follow_backups()
+        await scene.pass_time(120)
+    assert await scene.revisions() == {"1", "4"}
 
 
 async def test_a_copied_machine_does_not_count_the_snapshots_of_its_original(

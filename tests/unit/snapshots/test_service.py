@@ -193,6 +193,23 @@ async def test_close_ends_a_creation_and_removes_its_chunks(scene: Scene) -> Non
         scene.service.begin(SnapshotDraft())
 
 
+async def test_a_user_cancels_a_creation_and_its_caller_learns_that(scene: Scene) -> None:
+    scene.location.halt()
+    waiting = asyncio.create_task(scene.service.create(SnapshotDraft(user="alice")))
+    await scene.location.waited.wait()
+    (running,) = await scene.service.statuses("", "")
+    await scene.service.cancel(running, "bob")
+    with pytest.raises(Conflict, match="bob has cancelled it"):
+        await waiting
+    assert list(await scene.location.list_objects("snapshots")) == []
+    (ended,) = await scene.service.statuses("", "")
+    assert (running.phase, ended.phase, ended.user) == ("Running", "Cancelled", "alice")
+    scene.location.may_continue.set()
+    scene.service.begin(SnapshotDraft())  # This one is cancelled before its first step.
+    await scene.service.cancel((await scene.service.statuses("", ""))[1], "bob")
+    assert (await scene.service.create(SnapshotDraft())).status == "completed"
+
+
 async def test_a_snapshot_that_is_completed_during_a_list_is_listed(scene: Scene) -> None:
     scene.location.halt()
     begun, task = scene.service.begin(SnapshotDraft())

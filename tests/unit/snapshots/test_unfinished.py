@@ -49,6 +49,20 @@ class DirectoryThatLosesChunks(DirectoryLocation):
             await self.delete([key])
 
 
+async def test_a_failed_first_write_leaves_no_directory(tmp_path: Path) -> None:
+    """A snapshot that was stopped in its first chunk stayed in the list of ids for ever."""
+
+    async def interrupted() -> AsyncIterator[bytes]:
+        yield bytes(1 << 20)
+        raise Unavailable("the dump has ended")
+
+    index = SnapshotIndex(DirectoryLocation(tmp_path))
+    with pytest.raises(Unavailable):
+        await index.location.write(CHUNK, interrupted())
+    await index.discard_failed(SNAPSHOT_ID)
+    assert await index.ids() == []
+
+
 async def test_the_clock_of_the_location_does_not_affect_removal(tmp_path: Path) -> None:
     """A server removed chunks that another one was writing, because the bucket's clock was late."""
     location, clock = DirectoryWithLateClock(tmp_path), ManualClock()

@@ -12,9 +12,9 @@ from tools.ports import free_port
 
 from decube.archives.location.directory import DirectoryLocation
 from decube.archives.location.distributed import DistributedLocation
-from decube.daemon.peer_files.client import PeerFileClient
 from decube.kit.errors import Unavailable
 from decube.model.servers import ServerInfo
+from decube.peer_files.client import PeerFileClient
 from decube.snapshots.service import SnapshotDraft, Snapshots
 
 if TYPE_CHECKING:

@@ -19,8 +19,8 @@ from decube.kit.errors import (
     Unimplemented,
 )
 from decube.kit.grpc.status import RpcError, StatusCode
-from decube.store.remote.errors import cancelled_watch_error, translate
-from decube.store.types import QUOTA_HINT
+from decube.store.remote.errors import AuthDisabled, cancelled_watch_error, translate
+from decube.store.types import QUOTA_HINT, JobsDenied
 
 CODE = StatusCode
 
@@ -47,6 +47,8 @@ def translated(code: StatusCode, text: str) -> DecubeError:
         (CODE.FAILED_PRECONDITION, "rpc not supported for learner", Unavailable),
         (CODE.UNKNOWN, "context deadline exceeded", Unavailable),
         (CODE.PERMISSION_DENIED, "permission denied", Denied),
+        (CODE.PERMISSION_DENIED, "permission denied: jobs, runs and schedules are", JobsDenied),
+        (CODE.FAILED_PRECONDITION, "authentication is not enabled", AuthDisabled),
         (CODE.UNAUTHENTICATED, "invalid auth token", Unavailable),
         (CODE.INVALID_ARGUMENT, "user name is empty", Unauthenticated),
         (CODE.DATA_LOSS, "corrupt cluster", Corrupt),

@@ -3,4 +3,4 @@
 command=$(PATH=/usr/bin:/bin:$PATH readlink -f -- "$0") || exit
 release=${command%/bin/*}
 . "$release/lib/environment.sh"
-exec "$release/python/bin/python3.13" -I "$release/python/bin/decube" "$@"
+exec "$release/python/bin/python3.15" -I "$release/python/bin/decube" "$@"

@@ -19,6 +19,7 @@ AutoReqProv: no
 Requires: libc.so.6(GLIBC_@GLIBC@)(64bit), libgcc_s.so.1()(64bit), libstdc++.so.6(GLIBCXX_3.4.25)(64bit)
 Requires: coreutils
 Recommends: kmod
+Recommends: xfsprogs
 
 %description
 A Kubernetes-compatible orchestrator, jobs and an etcd-compatible store, with

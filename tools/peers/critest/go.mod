@@ -1,5 +1,5 @@
 module decube.dev/tools/peers/critest
 
-go 1.26.8
+go 1.27.0
 
 require sigs.k8s.io/cri-tools v1.37.0

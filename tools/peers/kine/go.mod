@@ -1,6 +1,6 @@
 module decube.dev/tools/peers/kine
 
-go 1.26
+go 1.27.0
 
 tool github.com/k3s-io/kine
 

@@ -2,7 +2,7 @@
 // may import the internal packages of cert-manager.
 module github.com/cert-manager/cert-manager/decube-operators
 
-go 1.26.4
+go 1.27.0
 
 tool (
 	github.com/cert-manager/cert-manager/decube-operators/cert-manager

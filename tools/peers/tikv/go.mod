@@ -1,6 +1,6 @@
 module decube.dev/tools/peers/tikv
 
-go 1.26
+go 1.27.0
 
 require (
 	github.com/pingcap/kvproto v0.0.0-20221129023506-621ec37aac7a

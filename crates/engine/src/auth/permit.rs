@@ -82,7 +82,7 @@ impl Auth {
         if let Some(cached) = grants.get(name) {
             return Arc::clone(cached);
         }
-        let merged = self.user(name).map(|user| Grants::of(self, user)).unwrap_or_default();
+        let merged = self.user(name).map_or_default(|user| Grants::of(self, user));
         let merged = Arc::new(merged);
         grants.insert(name.to_owned(), Arc::clone(&merged));
         merged

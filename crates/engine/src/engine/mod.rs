@@ -46,10 +46,10 @@ impl Engine {
         let Loaded { state, log, references } = load(&options)?;
         let ids = log.as_ref().map_or_else(StoreIds::random, Log::ids);
         let term = log.as_ref().map_or(1, Log::term);
-        let member_role = log.as_ref().map(|log| log.member_role().clone()).unwrap_or_default();
+        let member_role = log.as_ref().map_or_default(|log| log.member_role().clone());
         let maintenance = log.as_ref().map(Log::maintenance);
         let journal = log.as_ref().map(Log::journal);
-        let recovered = log.as_ref().map(|log| log.recovered().clone()).unwrap_or_default();
+        let recovered = log.as_ref().map_or_default(|log| log.recovered().clone());
         let core = Arc::new(Core::new(state, ids, term, &options));
         core.set_role(&member_role);
         let writer = Writer::new(Arc::clone(&core), log, &options);

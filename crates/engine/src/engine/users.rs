@@ -83,7 +83,7 @@ impl Engine {
             return Ok(());
         }
         for id in leases {
-            let keys = self.lease_status(*id, true).map(|lease| lease.keys).unwrap_or_default();
+            let keys = self.lease_status(*id, true).map_or_default(|lease| lease.keys);
             for key in keys {
                 let range = KeyRange { key: key.into(), ..KeyRange::default() };
                 auth.check(caller, Access::Read, &range)?;

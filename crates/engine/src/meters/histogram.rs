@@ -51,7 +51,7 @@ impl<const N: usize> Histogram<N> {
     /// Adds an observation.
     pub fn observe(&self, seen: u64) {
         let doublings = seen.saturating_sub(1) / self.first_bound;
-        let bucket = (u64::BITS - doublings.leading_zeros()) as usize;
+        let bucket = doublings.bit_width() as usize;
         self.counts.get(bucket).unwrap_or(&self.beyond).fetch_add(1, Ordering::Relaxed);
         self.sum.fetch_add(seen, Ordering::Relaxed);
     }

@@ -10,7 +10,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::state::Span;
 use crate::types::KeyRange;
@@ -27,7 +27,7 @@ pub(crate) struct Matcher {
 }
 
 /// The watchers of one range, usually one.
-type Watchers = SmallVec<[usize; 2]>;
+type Watchers = SmallVec<usize, 2>;
 
 #[derive(Debug)]
 struct Interval<T = Watchers> {
@@ -75,7 +75,7 @@ impl Matcher {
             return;
         };
         let (block, found) = self.search(range, &end);
-        let interval = Interval::new(range.key.clone(), end, smallvec![watcher]);
+        let interval = Interval::new(range.key.clone(), end, Watchers::from([watcher]));
         match found {
             Ok(at) => {
                 if let Some(watchers) = self.watchers_mut(block, at) {

@@ -16,6 +16,7 @@ mod keys;
 mod owner;
 mod protection;
 mod reach;
+mod revocations;
 
 use std::sync::Arc;
 
@@ -29,6 +30,7 @@ pub(crate) use self::owner::LOCAL_ACCESS;
 pub use self::owner::OwnerToken;
 pub(crate) use self::protection::{Principal, Protection, administers, confirm_hidden};
 pub(crate) use self::reach::{KeyAccess, Reach};
+pub use self::revocations::Revocations;
 use crate::auth;
 use crate::options::ServeOptions;
 

@@ -84,7 +84,18 @@ impl<Router: Handler> Connections<Router> {
             () = self.shared.draining.cancelled() => return,
         };
         let ended = match accepted {
-            Ok((socket, start)) => self.serve_http(socket, start, address, account).await,
+            Ok((socket, start)) => {
+                let name = socket.client_name().map(Arc::new);
+                tokio::select! {
+                    biased;
+                    () = self.shared.revocations.wait_for(name.as_deref()) => {
+                        let user = name.as_ref().map(|name| name.user.as_str());
+                        tracing::info!(user, "closed a connection with a revoked certificate");
+                        Ok(())
+                    }
+                    ended = self.serve_http(socket, start, name.clone(), address, account) => ended,
+                }
+            }
             Err(error) => Err(error.into()),
         };
         if let Err(error) = ended {
@@ -138,10 +149,10 @@ impl<Router: Handler> Connections<Router> {
         &self,
         mut socket: Socket,
         start: Bytes,
+        name: Option<Arc<ClientName>>,
         address: SocketAddr,
         account: &Account,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let name = socket.client_name().map(Arc::new);
         let admit = |headers: &HeaderMap| self.admit(account, name.as_ref(), headers);
         if self.shared.tls.is_some() {
             admit(&HeaderMap::new());

@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+use crate::access::Revocations;
 use crate::options::ServeOptions;
 use crate::server::{EtcdServer, ServeError};
 
@@ -138,6 +139,12 @@ impl FrontEndServer {
     #[must_use]
     pub fn tls(&self) -> Option<&ServerTls> {
         self.port.tls()
+    }
+
+    /// See [`EtcdServer::revocations`].
+    #[must_use]
+    pub fn revocations(&self) -> &Revocations {
+        self.port.revocations()
     }
 
     /// Finishes the calls in progress, then lets another server write. Calling it twice is allowed.

@@ -15,7 +15,6 @@ use crate::grpc::ReplyBody;
 use crate::options::ServeOptions;
 
 /// Rejects requests of foreign web pages.
-#[expect(clippy::result_large_err, reason = "it is sent once")]
 pub(super) fn check<B>(
     request: &Request<B>,
     options: &ServeOptions,

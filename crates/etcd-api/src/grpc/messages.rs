@@ -270,7 +270,7 @@ mod tests {
         assert_eq!(message.expect_err("its call never ends").code(), Code::DeadlineExceeded);
         let mut messages = Messages::new(body(&[b"\0\0\0\0\x01a"], false), limits());
         assert_eq!(messages.next().await.expect("a message").as_deref(), Some(&b"a"[..]));
-        let silent = tokio::time::timeout(Duration::from_secs(86_400), messages.next()).await;
+        let silent = tokio::time::timeout(Duration::from_hours(24), messages.next()).await;
         assert!(silent.is_err(), "the time between two messages is not limited");
     }
     #[tokio::test(start_paused = true)]

@@ -21,7 +21,7 @@ use tonic::{Code, Status};
 
 use self::reflection::Reflection;
 pub(crate) use self::unary::add_version;
-use crate::access::Caller;
+use crate::access::{Caller, Revocations};
 use crate::auth::Users;
 use crate::forward::{self, Forwarder};
 use crate::gateway;
@@ -74,6 +74,7 @@ pub(crate) struct Shared {
     pub(crate) draining: CancellationToken,
     pub(crate) users: Arc<Users>,
     pub(crate) members: Arc<Members>,
+    pub(crate) revocations: Revocations,
     /// The TLS configuration; `None`: without TLS.
     pub(crate) tls: Option<ServerTls>,
 }

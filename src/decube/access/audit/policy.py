@@ -72,6 +72,8 @@ _SECRET_CONTENT: Final = frozenset(
         (GROUP, "jobsources"),
         (GROUP, "sharedsecrets"),
         (GROUP, "keys"),
+        (GROUP, "backuplocation"),
+        (GROUP, "clustersecret"),
         # A run can have secret parameters, which schedules store and executors receive.
         (GROUP, "runs"),
         (GROUP, "schedules"),

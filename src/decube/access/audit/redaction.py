@@ -43,7 +43,7 @@ def redact_body(body: bytes) -> msgspec.Raw | UnsetType:
         return UNSET
     try:
         return msgspec.Raw(_ENCODER.encode(_mask_secrets(msgspec.json.decode(body))))
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return msgspec.Raw(b'{"bytes":%d}' % len(body))
 
 

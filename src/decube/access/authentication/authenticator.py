@@ -78,8 +78,8 @@ class Authenticator:
         self._headers = HeaderCache(self.tokens.cache, self.signed.keys.cache)
         self._limiter = FailureLimiter(clock)
         self._last_use = LastUseRecorder(self.tokens.objects, clock)
-        self._retired = RetiredMachines(store, clock)
-        self.caches = (self.tokens.cache, self.signed.keys.cache, self._retired.cache)
+        self.retired = RetiredMachines(store, clock)
+        self.caches = (self.tokens.cache, self.signed.keys.cache, self.retired.cache)
         self._freshness = FreshnessChecker(store, self.caches, staleness_s_max, clock)
 
     def authenticate(self, credentials: RequestCredentials) -> User | Awaitable[User]:
@@ -124,7 +124,7 @@ class Authenticator:
             raise token_error("it was not signed by DeCube")
         verified = self.signed.verify(jwt, audience)
         verified = verified or await self.signed.verify_uncached(jwt, audience)
-        return self._retired.check(verified.user)
+        return self.retired.check(verified.user)
 
     async def run(self) -> None:
         """Watch tokens and keys in the store, and refresh issuers' keys, until cancelled."""
@@ -133,7 +133,7 @@ class Authenticator:
             tasks.create_task(self.tokens.unstored.run())
             tasks.create_task(self.signed.keys.cache.run())
             tasks.create_task(self.signed.keys.run())
-            tasks.create_task(self._retired.cache.run())
+            tasks.create_task(self.retired.cache.run())
             tasks.create_task(self._freshness.run())
             tasks.create_task(self._last_use.run())
             tasks.create_task(self.issuers.run())
@@ -183,7 +183,7 @@ class Authenticator:
             self._record_failure(error, address)
             raise
         self._verified.add(token, verified)
-        return self._retired.check(verified.user)
+        return self.retired.check(verified.user)
 
     async def _user_of_run(self, token: str) -> User:
         """Return the user of a run's token, which is never cached: it ends with its run.
@@ -208,7 +208,7 @@ class Authenticator:
                 )
             self._last_use.record(user.credential)
             return user
-        return self._retired.check(user)
+        return self.retired.check(user)
 
     def _throttle_reads(self, address: str) -> None:
         """Reject an address with many failed authentications before it causes a store read."""

@@ -47,7 +47,7 @@ class Jwt(NamedTuple):
         """Return whether a key signed this token."""
         try:
             jws.deserialize_compact(self.text, key, registry=_REGISTRY)
-        except (JoseError, ValueError):  # also a key of another type
+        except JoseError, ValueError:  # also a key of another type
             return False
         return True
 

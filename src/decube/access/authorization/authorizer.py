@@ -130,6 +130,10 @@ class Authorizer:
         self._freshness.check()
         return self._resolver.namespaces_of(user)
 
+    def home_namespaces(self, user: User) -> Sequence[str]:
+        """Return the namespaces of a user who has roles only in those, such as a team's member."""
+        return () if ADMINISTRATORS in user.groups else self._resolver.home_namespaces(user)
+
     def rules_of_role(self, role: RoleRef, namespace: str) -> Sequence[Rule]:
         """Return the rules of the role that a binding in a namespace refers to, if it exists."""
         rules = self._resolver.rules_of_role(role, namespace)

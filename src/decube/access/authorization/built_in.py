@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import structlog
 from msgspec.structs import replace
@@ -20,6 +20,7 @@ from decube.access.authorization.built_in_roles import (
     AUTO_UPDATE,
     BUILT_IN_BINDINGS,
     BUILT_IN_ROLES,
+    DEPLOY_ROLE,
 )
 from decube.access.authorization.kinds import CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES
 from decube.access.authorization.rules import RuleSet, actions
@@ -46,7 +47,6 @@ if TYPE_CHECKING:
 
 _RETRIES: Final = BackoffPolicy(initial_s=0.5, max_s=60.0)
 _log = structlog.get_logger("decube.access")
-_Policy = TypeVar("_Policy", bound=AnyRole | AnyBinding)
 
 
 class BuiltInPolicies:
@@ -99,10 +99,10 @@ class BuiltInPolicies:
                 await backoff.pause()
 
 
-class PolicyReconciler(Generic[_Policy]):
+class PolicyReconciler[Policy: AnyRole | AnyBinding]:
     """Reconciles the built-in objects of one kind, like `ReconcileRoleOptions.Run`."""
 
-    def __init__(self, objects: Objects[_Policy], desired: Sequence[_Policy]) -> None:
+    def __init__(self, objects: Objects[Policy], desired: Sequence[Policy]) -> None:
         self._objects = objects
         self._desired = desired
         self._names = {obj.metadata.name for obj in desired}
@@ -130,7 +130,7 @@ class PolicyReconciler(Generic[_Policy]):
             newest = max(newest, current.metadata.resource_version)
         return Revision(newest)
 
-    def _merge_object(self, desired: _Policy, stored: _Policy) -> _Policy:
+    def _merge_object(self, desired: Policy, stored: Policy) -> Policy:
         merged = _merge(stored, desired)
         if merged is stored:
             return stored
@@ -149,16 +149,18 @@ class PolicyReconciler(Generic[_Policy]):
         return merged
 
 
-def _merge(stored: _Policy, desired: _Policy) -> _Policy:
+def _merge[Policy: AnyRole | AnyBinding](stored: Policy, desired: Policy) -> Policy:
     """Return the stored object with all that it lacks; itself if it lacks nothing."""
     merged: Any = _add_missing_labels(stored, desired)
+    if stored.metadata.name == DEPLOY_ROLE and merged is not stored:
+        return stored  # A user's role can be older than ours, and its subjects must gain nothing.
     if isinstance(desired, AnyBinding):
         merged = _add_missing_subjects(merged, desired)
     if isinstance(desired, AnyRole):
         merged = _add_missing_rules(merged, desired)
     if isinstance(desired, ClusterRole):
         merged = _add_missing_selectors(merged, desired)
-    return cast("_Policy", merged)
+    return cast("Policy", merged)
 
 
 def _add_missing_rules(stored: AnyRole, desired: AnyRole) -> AnyRole:
@@ -192,7 +194,7 @@ def _add_missing_subjects(stored: AnyBinding, desired: AnyBinding) -> AnyBinding
     return replace(stored, subjects=(*(stored.subjects or ()), *missing)) if missing else stored
 
 
-def _add_missing_labels(stored: _Policy, desired: _Policy) -> _Policy:
+def _add_missing_labels[Policy: AnyRole | AnyBinding](stored: Policy, desired: Policy) -> Policy:
     labels = {**stored.metadata.labels, **desired.metadata.labels}
     if labels == stored.metadata.labels:
         return stored

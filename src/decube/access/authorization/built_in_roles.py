@@ -8,6 +8,8 @@ and `admin` contains `edit`, which contains `view`:
     edit   <- view, system:aggregate-to-edit, decube:aggregate-to-edit
     admin  <- edit, system:aggregate-to-admin, decube:aggregate-to-admin
 
+`deploy` is a part of `edit` that stands alone: what `decube deploy` needs, without Secrets.
+
 Tokens, keys and the contents of snapshots lead to all other permissions. Only `cluster-admin` has
 them. Every user may exchange its own credential for a signed token, which can do no more.
 """
@@ -47,18 +49,25 @@ _DECUBE_VIEW: Final = (
     _rule(READ, DECUBE, "clusters", "executors", "jobs", "leases", "replication", "runs"),
     _rule(READ, DECUBE, "runs/files", "runs/log", "schedules", "snapshots", "triggers"),
     _rule(READ, DECUBE, "jobsources"),
-    _rule(("list",), DECUBE, "images"),
+    _rule(("list",), DECUBE, "images", "teamalerts", "teamreceivers", "teamsilences"),
     _rule(("get", "list"), DECUBE, "backups", "backups/schedule"),
     _rule(("get",), DECUBE, "metrics", "nodeinfo"),
+    _rule(READ, "apps.decube.io", "applications"),
+    _rule(READ, "snapshot.storage.k8s.io", "volumesnapshots", "volumesnapshots/status"),
     # In Kubernetes, metrics-server adds these to `view`.
     _rule(READ, "metrics.k8s.io", "nodes", "pods"),
 )
 _DECUBE_EDIT: Final = (
+    _rule(WRITE, "apps.decube.io", "applications"),
+    _rule(WRITE, "snapshot.storage.k8s.io", "volumesnapshots"),
     _rule(WRITE, DECUBE, "leases", "runs", "schedules", "triggers"),
     _rule(("create",), DECUBE, "runs/approve", "runs/files", "runs/reject"),
     _rule(("create",), DECUBE, "jobsources/sync", "snapshots"),
     _rule(("get",), DECUBE, "snapshots/verify"),
     _rule(("create", "delete", "get"), DECUBE, "images"),
+    _rule(("get", "update"), DECUBE, "variables"),
+    _rule(("create", "delete"), DECUBE, "teamsilences"),
+    _rule(("delete", "update"), DECUBE, "teamreceivers"),
     _rule(("create",), DECUBE, "backups", "backups/move", "backups/restore", "backups/verify"),
 )
 _DECUBE_ADMIN: Final = (
@@ -123,6 +132,22 @@ _KUBERNETES_ADMIN: Final = (
     _rule((*READ, *WRITE), GROUP, "rolebindings", "roles"),
 )
 
+DEPLOY_ROLE: Final = "deploy"
+_MANAGE: Final = (*READ, "create", "delete", "patch", "update")
+_DEPLOY: Final = (
+    _rule(_MANAGE, "", "configmaps", "pods", "services"),
+    _rule(_MANAGE, "apps", "daemonsets", "deployments"),
+    _rule(_MANAGE, "batch", "cronjobs", "jobs"),
+    _rule(_MANAGE, "networking.k8s.io", "ingresses", "networkpolicies"),
+    _rule((*READ, "create", "patch"), "", "persistentvolumeclaims"),
+    _rule(READ, "", "events", "limitranges", "namespaces", "pods/log", "resourcequotas"),
+    _rule(READ, "apps", "replicasets", "statefulsets"),
+    _rule(READ, "apps.decube.io", "applications"),
+    _rule(READ, "discovery.k8s.io", "endpointslices"),
+    _rule(("create", "get", "list"), DECUBE, "images"),
+    _rule(("get", "update"), DECUBE, "variables"),
+)
+
 _REVIEWS: Final = (
     _rule(("create",), "authorization.k8s.io", "selfsubjectaccessreviews"),
     _rule(("create",), "authorization.k8s.io", "selfsubjectrulesreviews"),
@@ -176,6 +201,7 @@ BUILT_IN_ROLES: Final = (
     _aggregated_role("admin"),
     _aggregated_role("edit", "admin"),
     _aggregated_role("view", "edit"),
+    ClusterRole(built_in_metadata(DEPLOY_ROLE), rules=_DEPLOY),
     ClusterRole(built_in_metadata("system:aggregate-to-admin", "admin"), rules=_KUBERNETES_ADMIN),
     ClusterRole(built_in_metadata("system:aggregate-to-edit", "edit"), rules=_KUBERNETES_EDIT),
     ClusterRole(built_in_metadata("system:aggregate-to-view", "view"), rules=_KUBERNETES_VIEW),

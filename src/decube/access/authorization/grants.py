@@ -23,13 +23,16 @@ from decube.access.authorization.kinds import (
 from decube.access.authorization.kubernetes_policies import read_kubernetes_policies
 from decube.access.authorization.types import ClusterRoleBinding, RoleBinding, RoleRef, Subject
 from decube.kit.clock import SystemClock
-from decube.kit.errors import AlreadyExists, Conflict, NotFound
+from decube.kit.errors import AlreadyExists, Conflict, Exhausted, NotFound
 from decube.kit.ids import RandomIds
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name, Namespace, validate_namespace
-from decube.objects.objects import Objects
+from decube.objects.objects import WITHDRAWAL, Objects
+from decube.store.types import QUOTA
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from decube.access.authorization.authorizer import Authorizer
     from decube.access.authorization.types import AnyBinding
     from decube.access.users import User
@@ -45,7 +48,7 @@ class Grants:
 
     def __init__(self, store: Store, authorizer: Authorizer, unreadable: UnreadableRows) -> None:
         clock, ids = SystemClock(), RandomIds()
-        self._authorizer = authorizer
+        self._store, self._authorizer = store, authorizer
         self._cluster_bindings: Objects[Any] = Objects(
             store, CLUSTER_ROLE_BINDINGS, unreadable, clock=clock, ids=ids
         )
@@ -115,12 +118,36 @@ class Grants:
         for binding in bindings:
             if binding.role == role_ref and binding.namespace == namespace:
                 try:
-                    written = await self._objects(namespace).update(namespace, binding.name, remove)
+                    await self._narrow(namespace, binding.name, remove)
                 except NotFound:
                     continue
-                await self._authorizer.policies.wait_until_seen(written)
                 removed += 1
         return removed
+
+    async def _narrow(
+        self, namespace: str, name: str, remove: Callable[[AnyBinding], AnyBinding]
+    ) -> None:
+        """Remove subjects from a binding, also if the store is full."""
+        objects, policies = self._objects(namespace), self._authorizer.policies
+        try:
+            await policies.wait_until_seen(
+                await objects.update(namespace, name, remove, companions=WITHDRAWAL)
+            )
+        except Exhausted as error:
+            if error.details.get("reason") != QUOTA:
+                raise
+            # An etcd whose file is above its quota may accept only deletions.
+            stored = await objects.get(namespace, name)
+            if remove(stored).subjects:
+                raise Exhausted(
+                    f"the store is full and only deletes, but the binding {name} also has other "
+                    "subjects",
+                    hint="run `etcdctl defrag` and repeat this, revoke the user's tokens, or "
+                    "delete the whole binding",
+                    reason=QUOTA,
+                ) from error
+            await objects.delete(namespace, name, expected=stored.metadata.resource_version)
+            await policies.wait_until(type(stored), (await self._store.status()).revision)
 
     def _objects(self, namespace: str) -> Objects[Any]:
         return self._role_bindings if namespace else self._cluster_bindings

@@ -6,7 +6,7 @@ Bindings are indexed by namespace and subject, so a lookup does not depend on ot
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -41,11 +41,10 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.model.metadata import Resource
     from decube.objects.codec import UnreadableRows
-    from decube.objects.kind import Kind, T
+    from decube.objects.kind import Kind
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
 
-V = TypeVar("V")
 _SEEN_S_MAX: Final = 5.0
 _BY_SUBJECT: Final = "subject"
 _BY_LABEL_KEY: Final = "label-key"
@@ -191,7 +190,7 @@ def _subject_keys(binding: CachedBinding) -> Iterable[str]:
     return keys | {f"{binding.namespace}/{key}" for key in keys}
 
 
-def _view(
+def _view[V, T: Resource](
     kind: Kind[T], unreadable: UnreadableRows, view: Callable[[T], V]
 ) -> Callable[[KeyValue], V]:
     codec = Codec(kind, unreadable)

@@ -17,7 +17,7 @@ from decube.access.authorization.kinds import RBAC_KINDS
 from decube.access.authorization.rules import Rule, RuleSet
 from decube.access.authorization.types import RoleRef
 from decube.access.permissions import Permission
-from decube.access.users import EXECUTOR_PREFIX, EXECUTORS, UNAUTHENTICATED
+from decube.access.users import AUTHENTICATED, EXECUTOR_PREFIX, EXECUTORS, UNAUTHENTICATED, User
 from decube.kit.errors import Denied
 
 if TYPE_CHECKING:
@@ -25,16 +25,18 @@ if TYPE_CHECKING:
 
     from decube.access.authorization.policies import CachedRole, PolicyCaches
     from decube.access.permissions import Attributes
-    from decube.access.users import User
 
 _CACHE_ENTRIES_MAX: Final = 4096
 _HINT_BINDINGS_MAX: Final = 10
 _NAMESPACED: Final = (
-    *("pods", "jobs", "jobs/secrets", "schedules", "triggers", "images"),
+    *("pods", "jobs", "jobs/secrets", "schedules", "triggers", "images", "variables"),
     *("backups", "backups/move", "backups/restore", "backups/schedule", "backups/verify"),
     *("jobsources", "jobsources/sync", "sharedsecrets", "vaultsecrets"),
+    *("teamalerts", "teamreceivers", "teamsilences"),
     *(kind.resource for kind in RBAC_KINDS if kind.is_namespaced),
 )
+_CREATE_TOKENS: Final = Permission("create", "tokens")
+_GET_NODE_INFO: Final = Permission("get", "nodeinfo")
 WORK: Final = Permission("update", "executors/work")
 _BASIC_USER: Final = "system:basic-user"
 _ROLES_WEAKEST_FIRST: Final = ("view", "edit", "admin", "cluster-admin")
@@ -82,6 +84,15 @@ class RuleResolver:
         """Return the namespaces in which a user has a RoleBinding, sorted."""
         bound = chain.from_iterable(map(self._policies.namespaces_of, _subjects_of(user)))
         return sorted(set(bound) - {""})
+
+    def home_namespaces(self, user: User) -> list[str]:
+        """Return the namespaces of a user who has no other roles than everybody elsewhere."""
+        namespaces = self.namespaces_of(user)
+        if not namespaces:
+            return []
+        anybody = User(name="", groups=(AUTHENTICATED,), method="internal")
+        common = set(self.rules_of(anybody, "").rules)
+        return namespaces if common.issuperset(self.rules_of(user, "").rules) else []
 
     def namespaces_that_allow(self, user: User, action: Attributes) -> list[str]:
         """Return some of the namespaces in which a user's roles include an action."""
@@ -170,9 +181,7 @@ def denial(resolver: RuleResolver, user: User, action: Attributes) -> Denied:
             user=user.name,
             hint=f"an administrator gets its command with `{command}`",
         )
-    where = ["--namespace", action.namespace] if action.namespace else []
-    command = shlex.join(["decube", "access", "grant", role, "--user", user.name, *where])
-    hint = f"an administrator can grant it with `{command}`"
+    hint = _advise(resolver, user, action, role)
     if not action.path and (namespaces := resolver.namespaces_that_allow(user, action)):
         resource = action.permission.resource
         # The id of a run determines its namespace.
@@ -189,6 +198,21 @@ def denial(resolver: RuleResolver, user: User, action: Attributes) -> Denied:
         role=role,
         hint=hint,
     )
+
+
+def _advise(resolver: RuleResolver, user: User, action: Attributes, role: str) -> str:
+    """Return the next step after a denial. It is no grant that would give away the cluster."""
+    if action.permission == _CREATE_TOKENS:
+        return (
+            "an administrator creates tokens for you; `decube access tokens create --signed` "
+            "makes a short-lived one yourself"
+        )
+    if not action.namespace and not action.path and resolver.home_namespaces(user):
+        own = "; `decube doctor` examines your namespaces" * (action.permission == _GET_NODE_INFO)
+        return f"an administrator can do this for the whole cluster{own}"
+    where = ["--namespace", action.namespace] if action.namespace else []
+    command = shlex.join(["decube", "access", "grant", role, "--user", user.name, *where])
+    return f"an administrator can grant it with `{command}`"
 
 
 def display_name(user: User) -> str:

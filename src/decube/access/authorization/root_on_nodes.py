@@ -5,6 +5,7 @@ It knows the usual ways, not all: a role without a warning may still be dangerou
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -13,6 +14,7 @@ from decube.access.authorization.types import GROUP as RBAC
 from decube.access.permissions import GROUP as DECUBE
 from decube.access.permissions import Permission
 from decube.access.users import SERVICE_ACCOUNT_PREFIX
+from decube.model.names import TEAM_LABEL
 from decube.model.reserved_keys import NAMESPACES_PREFIX
 from decube.store.pages import has_rows
 from decube.store.types import KeyRange, RangeRequest
@@ -99,14 +101,22 @@ async def _find_direct_way(store: Store, rules: Iterable[Rule], namespace: str) 
 
 
 async def _enforces_pod_security(store: Store, namespace: str) -> bool:
+    labels = await _read_labels(store, namespace)
+    return labels.get(_POD_SECURITY, "privileged") != "privileged"
+
+
+async def is_team(store: Store, namespace: str) -> bool:
+    """Return whether a namespace is a team's."""
+    return TEAM_LABEL in await _read_labels(store, namespace)
+
+
+async def _read_labels(store: Store, namespace: str) -> dict[str, str]:
+    """Return the labels of a Namespace; none if it is missing or damaged."""
     key = KeyRange(NAMESPACES_PREFIX + namespace.encode())
     for row in (await store.range(RangeRequest(range=key))).kvs:
-        try:
-            labels = msgspec.json.decode(row.value, type=_PartialNamespace).metadata.labels
-        except msgspec.DecodeError:
-            return False
-        return labels.get(_POD_SECURITY, "privileged") != "privileged"
-    return False
+        with suppress(msgspec.DecodeError):
+            return msgspec.json.decode(row.value, type=_PartialNamespace).metadata.labels
+    return {}
 
 
 def _first_allowed(rules: Iterable[Rule], permissions: _Permissions) -> str:

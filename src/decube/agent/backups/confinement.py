@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.process.libc import LIBC, check_libc_result
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
     from pathlib import Path
 
 _CLONE_NEWNS: Final = 0x20000
@@ -29,14 +30,34 @@ def confine(source: Path, mount_point: Path, *, directory: str = "", is_writable
     """
     check_libc_result(LIBC.unshare(_CLONE_NEWNS))
     _mount("none", "/", _MS_SLAVE | _MS_REC)
-    _mount(source, mount_point, _MS_BIND)
-    flags = _MS_REMOUNT | _MS_BIND | _MS_NODEV | _MS_NOSYMFOLLOW
-    _mount("none", mount_point, flags if is_writable else flags | _MS_RDONLY)
-    if directory:
-        _mount(mount_point / directory, mount_point, _MS_BIND)
-    if not os.statvfs(mount_point).f_flag & _ST_NOSYMFOLLOW:  # Older kernels ignore the flag.
-        raise OSError(errno.ENOTSUP, "the kernel lacks nosymfollow")
+    _mount_without_links(source, mount_point, directory, is_writable=is_writable)
     os.chdir(mount_point.parent)
+
+
+def confine_to_copy(
+    copy: Path, mount_point: Path, volume: Path, directory: str, parts: Iterable[tuple[Path, int]]
+) -> None:
+    """Like `confine`, for the copy of a volume or of a `directory` in it.
+
+    Each of the `parts`, a path and its inode, is mounted from the volume over its stub in the copy.
+    """
+    confine(copy, mount_point, is_writable=False)
+    (original := mount_point.with_name("original")).mkdir(exist_ok=True)
+    _mount_without_links(volume, original, directory, is_writable=False)
+    for path, inode in parts:
+        _mount(original / path, mount_point / path, _MS_BIND)
+        if (mount_point / path).lstat().st_ino != inode:
+            raise OSError(errno.ESTALE, "a directory was replaced")
+
+
+def _mount_without_links(source: Path, target: Path, directory: str, *, is_writable: bool) -> None:
+    _mount(source, target, _MS_BIND)
+    flags = _MS_REMOUNT | _MS_BIND | _MS_NODEV | _MS_NOSYMFOLLOW
+    _mount("none", target, flags if is_writable else flags | _MS_RDONLY)
+    if directory:
+        _mount(target / directory, target, _MS_BIND)
+    if not os.statvfs(target).f_flag & _ST_NOSYMFOLLOW:  # Older kernels ignore the flag.
+        raise OSError(errno.ENOTSUP, "the kernel lacks nosymfollow")
 
 
 def _mount(source: Path | str, target: Path | str, flags: int) -> None:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
-    from decube.containers.client import ContainerRuntime
+    from decube.cri.client import ContainerRuntime
 
 _OUTPUT_LENGTH_MAX: Final = 300
 _AFTER_TRIES_MAX: Final = 30
@@ -107,7 +107,7 @@ class HookRunner:
     def _load(self) -> list[_PendingHook]:
         try:
             return msgspec.json.decode(self._file.read_bytes(), type=list[_PendingHook])
-        except (FileNotFoundError, msgspec.DecodeError):
+        except FileNotFoundError, msgspec.DecodeError:
             return []
 
     async def _save(self, pending: list[_PendingHook]) -> None:

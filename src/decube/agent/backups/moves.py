@@ -9,103 +9,162 @@ The source only reads. The target's directories get their names after the last p
 from __future__ import annotations
 
 import asyncio
-import os
-from contextlib import ExitStack, closing
-from typing import TYPE_CHECKING, Final, TypeVar
+from contextlib import AsyncExitStack, ExitStack, closing
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.agent.backups.snapshot_sender import SnapshotSender
+from decube.agent.backups.snapshots import freezers_of_writers, in_thread, take_in_pause
 from decube.agent.backups.tree_changes import Change, Write
 from decube.agent.backups.tree_receiver import TreeReceiver
 from decube.agent.backups.tree_sender import TreeSender
+from decube.agent.disk_images.store import DiskImageStore
+from decube.agent.disk_images.support import find_obstacle
 from decube.agent.host_stats import disk_usage
 from decube.backups.protocol import Chunk, Pass, Reached, Report, Usage
 from decube.backups.repositories import VOLUME_DIRECTORY
+from decube.kit.disk_reserve import SpaceClaim, claim_space
 from decube.kit.errors import Conflict, Exhausted, Invalid, NotFound
-from decube.kit.tasks import delay_cancellation
+from decube.kit.presence import directory_exists, path_exists
+from decube.kit.text import format_size
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Iterator
+    from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
     from pathlib import Path
 
+    from decube.agent.backups.instant import NodePods
     from decube.agent.backups.staging import Staging
-    from decube.backups.protocol import Channel, ReceiveTask, SendTask
+    from decube.backups.protocol import Channel, ReceiveTask, SendTask, VolumeSource
 
     FindWriters = Callable[[str, Collection[str]], Awaitable[list[str]]]
     """Returns the pods of a namespace that use one of these claims, and may still run."""
 
-T = TypeVar("T")
 _CHUNK_BYTES: Final = 256 << 10
 _CHUNK_CHANGES: Final = 500
 _FILES_MAX: Final = 2_000_000
 """The source needs about 250 bytes of memory for each."""
-_RESERVED_SHARE: Final = 0.1
-"""With less free space, the node evicts pods."""
-_RESERVED_BYTES_MAX: Final = 10 << 30
 _STOP_S_MAX: Final = 120.0
 _POLL_S: Final = 0.1
-_THREAD_S_MAX: Final = 3600.0
 _CHANGES: Final = msgspec.msgpack.Decoder(list[Change])
 
 
 async def send_volumes(
-    task: SendTask, channel: Channel, storage: Path, find_writers: FindWriters
+    task: SendTask, channel: Channel, storage: Path, find_writers: FindWriters, pods: NodePods
 ) -> Report:
     """Send the passes that the leader asks for. Raises `DecubeError` and `OSError`."""
     paths = [storage / source.volume for source in task.volumes]
     for source, path in zip(task.volumes, paths, strict=True):
-        if not path.is_dir():
+        if not directory_exists(path):
             raise NotFound(f"the directory of the volume {source.claim} is missing")
-    usage = Usage(*await _in_thread(lambda: disk_usage(*paths)))
+    usage = Usage(*await in_thread(lambda: disk_usage(*paths)))
     if usage.files > _FILES_MAX:
         raise Exhausted(f"the volumes have {usage.files:,} files; a move takes {_FILES_MAX:,}")
     await channel.send(usage)
-    senders = list(map(TreeSender, paths))
-    while isinstance(request := await channel.receive(), Pass):
-        if request.is_last:
-            await _wait_for_writers(task, find_writers)
-        for number, sender in enumerate(senders):
-            with closing(sender.changes()) as changes:
-                while (batch := await _in_thread(_next_batch, changes)) is not None:
-                    read_bytes = sum(sender.read_bytes for sender in senders)
-                    await channel.send(Chunk(number, batch, read_bytes))
-        await channel.send(Reached())
+    images = DiskImageStore(storage.parent)
+    senders = [
+        SnapshotSender(images, path) if images.is_image(path.name) else TreeSender(path)
+        for path in paths
+    ]
+    with_snapshots = {
+        source: sender
+        for source, sender in zip(task.volumes, senders, strict=True)
+        if isinstance(sender, SnapshotSender)
+    }
+    async with AsyncExitStack() as stack:
+        for sender in with_snapshots.values():
+            stack.push_async_callback(in_thread, sender.close)
+        while isinstance(request := await channel.receive(), Pass):
+            if request.is_last:
+                claims = {source.claim for source in task.volumes}
+                await wait_for_writers(task.namespace, claims, find_writers)
+            if with_snapshots:
+                await _take_snapshots(task.namespace, with_snapshots, images, pods)
+            await _send_pass(senders, channel)
+            for sender in () if request.is_last else with_snapshots.values():
+                await in_thread(sender.drop_outdated)
     return Report()
+
+
+async def _take_snapshots(
+    namespace: str,
+    senders: Mapping[VolumeSource, SnapshotSender],
+    images: DiskImageStore,
+    pods: NodePods,
+) -> None:
+    claims = [source.claim for source in senders]
+    writers = [file.parent for file in freezers_of_writers(pods, namespace, claims)]
+    names = {
+        source.volume: await in_thread(sender.begin_pass, writers)
+        for source, sender in senders.items()
+    }
+    await take_in_pause(images, pods, namespace, claims, names)
+
+
+async def _send_pass(senders: Sequence[TreeSender | SnapshotSender], channel: Channel) -> None:
+    for number, sender in enumerate(senders):
+        with closing(sender.changes()) as changes:
+            while (batch := await in_thread(_next_batch, changes)) is not None:
+                read_bytes = sum(sender.read_bytes for sender in senders)
+                await channel.send(Chunk(number, batch, read_bytes))
+    await channel.send(Reached())
 
 
 async def receive_volumes(
     task: ReceiveTask, channel: Channel, storage: Path, staging: Staging
 ) -> Report:
     """Write all passes, and move the copies into place. Raises `DecubeError` and `OSError`."""
-    _require_space(storage, task.usage)
-    if any((storage / volume).exists() for volume in task.volumes):
+    usage = task.usage
+    if task.is_conversion:
+        await _require_convertible(task)
+    async with claim_space(storage, "the move", usage.size_bytes, usage.files) as claim:
+        return await claim.guard(_receive(task, channel, storage, staging, claim))
+
+
+async def _require_convertible(task: ReceiveTask) -> None:
+    for image in task.images.values():
+        if obstacle := await asyncio.to_thread(find_obstacle):
+            raise Conflict(obstacle)
+        if image.limit_bytes is not None and task.usage.size_bytes > image.limit_bytes:
+            raise Exhausted(
+                f"the files take {format_size(task.usage.size_bytes)}, but the limit would be "
+                f"{format_size(image.limit_bytes)}: raise the claim's size, or use --to growing"
+            )
+
+
+async def _receive(
+    task: ReceiveTask, channel: Channel, storage: Path, staging: Staging, claim: SpaceClaim
+) -> Report:
+    if any(path_exists(storage / volume) for volume in task.volumes):
         raise Conflict("it has a directory with the name of the new volume")
     try:
         with ExitStack() as stack:
             receivers = []
             for volume in task.volumes:
-                (top := await _in_thread(staging.create, volume) / VOLUME_DIRECTORY).mkdir()
+                directory = await in_thread(staging.create, volume, task.images.get(volume))
+                (top := directory / VOLUME_DIRECTORY).mkdir(exist_ok=True)
                 receivers.append(stack.enter_context(closing(TreeReceiver(top))))
             while True:
                 await channel.send(Reached())
                 if not isinstance(request := await channel.receive(), Pass):
                     raise Invalid("the server has sent no pass")
-                await _receive_pass(channel, receivers)
+                await _receive_pass(channel, receivers, claim)
                 if request.is_last:
                     break
         staging.replace_volumes(task.volumes)
     finally:
-        await _in_thread(staging.discard, task.volumes)
+        await in_thread(staging.discard, task.volumes)
     return Report()
 
 
-async def _receive_pass(channel: Channel, receivers: list[TreeReceiver]) -> None:
+async def _receive_pass(channel: Channel, receivers: list[TreeReceiver], claim: SpaceClaim) -> None:
     for receiver in receivers:
         receiver.begin_pass()
     while isinstance(chunk := await channel.receive(), Chunk):
-        await _in_thread(receivers[chunk.volume].apply, _CHANGES.decode(chunk.changes))
+        await in_thread(receivers[chunk.volume].apply, _CHANGES.decode(chunk.changes))
+        claim.release(len(chunk.changes))
     for receiver in receivers:
-        await _in_thread(receiver.end_pass)
+        await in_thread(receiver.end_pass)
 
 
 def _next_batch(changes: Iterator[Change | None]) -> bytes | None:
@@ -123,29 +182,14 @@ def _next_batch(changes: Iterator[Change | None]) -> bytes | None:
     return msgspec.msgpack.encode(batch) if count else None
 
 
-async def _wait_for_writers(task: SendTask, find_writers: FindWriters) -> None:
+async def wait_for_writers(
+    namespace: str, claims: Collection[str], find_writers: FindWriters
+) -> None:
     """Wait until no pod can write. In the API, one that was deleted by force is gone too early."""
-    claims, writers = {source.claim for source in task.volumes}, ["a pod"]
+    writers = ["a pod"]
     try:
         async with asyncio.timeout(_STOP_S_MAX):
-            while writers := await find_writers(task.namespace, claims):  # noqa: ASYNC110 - no event
+            while writers := await find_writers(namespace, claims):  # noqa: ASYNC110 - no event
                 await asyncio.sleep(_POLL_S)
     except TimeoutError:
         raise Conflict(f"{writers[0]} still runs") from None
-
-
-def _require_space(storage: Path, usage: Usage) -> None:
-    disk = os.statvfs(storage)
-    reserved = min(int(disk.f_blocks * disk.f_frsize * _RESERVED_SHARE), _RESERVED_BYTES_MAX)
-    if (free := disk.f_bavail * disk.f_frsize) < usage.size_bytes + reserved:
-        raise Exhausted(
-            f"it has {free >> 20:,} MiB of free space, but needs {usage.size_bytes >> 20:,} MiB "
-            f"for the volumes and {reserved >> 20:,} MiB as a reserve"
-        )
-    if disk.f_files and disk.f_favail < usage.files:
-        raise Exhausted(f"it has {disk.f_favail:,} free inodes, but needs {usage.files:,}")
-
-
-async def _in_thread(function: Callable[..., T], *arguments: object) -> T:
-    """Run a function in a thread, which a cancellation waits for."""
-    return await delay_cancellation(asyncio.to_thread(function, *arguments), _THREAD_S_MAX)

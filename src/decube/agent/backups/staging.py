@@ -1,7 +1,9 @@
 """Restored files wait in a directory that no pod can mount, and move into place by renames.
 
 `storage/.restoring/VOLUME/volume` becomes `storage/VOLUME`. A file lists the volumes that move
-together, so that the next agent completes the renames before it starts a pod.
+together, so that the next agent completes the renames before it starts a pod. For a disk image,
+that is the link of a new one. Single files for an existing image wait inside it, so that they too
+move by a rename; `storage/.restoring/VOLUME` then is a link.
 All functions block, and raise `OSError`.
 """
 
@@ -9,19 +11,23 @@ from __future__ import annotations
 
 import errno
 import os
-import shutil
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from decube.agent.disk_images.store import DiskImageStore
+from decube.agent.disk_images.support import find_obstacle
+from decube.agent.tree_removal import remove_tree
 from decube.backups.repositories import VOLUME_DIRECTORY
 from decube.kit.files import replace_file_durably, sync_directory
+from decube.kit.presence import directory_exists, path_exists
 from decube.kit.process.libc import LIBC, check_libc_result
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from decube.backups.types import Owner
+    from decube.kube.volume_kinds import ImageSpec
 
 _RESTORING: Final = ".restoring"
 _COMMIT_SUFFIX: Final = ".commit"
@@ -34,19 +40,36 @@ class Staging:
     def __init__(self, storage: Path) -> None:
         self._storage = storage
         self._root = storage / _RESTORING
+        self._images = DiskImageStore(storage.parent)
 
-    def create(self, volume: str) -> Path:
-        """Return an empty directory for restic's output."""
+    def create(self, volume: str, image: ImageSpec | None = None) -> Path:
+        """Return the directory for restic's output, of which `volume` becomes the new volume."""
         self.discard([volume])
         self._root.mkdir(mode=0o700, exist_ok=True)
         (self._root / volume).mkdir(mode=0o700)
-        return self._root / volume
+        if image is None or find_obstacle():
+            return self._root / volume
+        self._images.create(self._files(volume), image.limit_bytes)
+        return self._images.mount_point(self._files(volume))
+
+    def create_for_paths(self, volume: str) -> Path:
+        """Return an empty directory for restic's output, on the file system of a volume."""
+        if not self._images.is_image(volume):
+            return self.create(volume)
+        self.discard([volume])
+        self._root.mkdir(mode=0o700, exist_ok=True)
+        self._images.mount(volume)
+        inside = self._images.mount_point(volume) / _RESTORING
+        (self._root / volume).symlink_to(inside)
+        inside.mkdir(mode=0o700, exist_ok=True)
+        return inside
 
     def finish(self, volume: str, owner: Owner | None) -> None:
         """Give the top directory its owner, and make all files durable."""
         with suppress(FileExistsError):  # restic creates nothing if no path matches.
             self._files(volume).mkdir()
-        descriptor = os.open(self._files(volume), _OPEN_DIRECTORY)
+        top = self._files(volume)
+        descriptor = os.open(top.readlink() if self._images.is_image(top) else top, _OPEN_DIRECTORY)
         try:
             if owner is not None:
                 os.fchown(descriptor, owner.uid, owner.gid)
@@ -62,12 +85,17 @@ class Staging:
             replace_file_durably(commit, "\n".join(volumes).encode())
             self._complete(commit)
 
+    def previous_files(self, volume: str) -> Path:
+        """Return where the files of a replaced volume are until `discard`."""
+        return self._root / volume / "previous"
+
     def check_paths(self, volume: str, paths: Mapping[str, str], *, overwrite: bool) -> None:
         """Raise unless the snapshot has all paths, and they can be moved."""
         for source, target in paths.items():
             with ExitStack() as stack:
                 if not _exists(stack, self._files(volume), source):
-                    raise OSError(errno.ENOENT, f"the backup has no {source}")
+                    message = f"the backup has no {source}; a path begins at the volume's top"
+                    raise OSError(errno.ENOENT, message)
                 if not overwrite and _exists(stack, self._storage / volume, target):
                     raise OSError(errno.EEXIST, f"{target} exists: use --to-path or --overwrite")
 
@@ -91,19 +119,37 @@ class Staging:
         committed = {volume for commit in commits for volume in commit.read_text().split()}
         for volume in set(volumes) - committed:
             with suppress(FileNotFoundError):
-                shutil.rmtree(self._root / volume)
+                self._remove(volume)
 
     def recover(self) -> list[str]:
         """Complete the renames of a killed agent, and return what it has left to `discard`."""
         for commit in self._root.glob(f"_*{_COMMIT_SUFFIX}"):
             self._complete(commit)
-        return [path.name for path in self._root.glob("*") if path.is_dir()]
+        return [
+            path.name
+            for path in self._root.glob("*")
+            if path.is_symlink() or directory_exists(path)
+        ]
+
+    def _remove(self, volume: str) -> None:
+        entry = self._root / volume
+        if entry.is_symlink():
+            if self._images.is_image(volume):
+                self._images.mount(volume)
+                remove_tree(self._images.mount_point(volume) / _RESTORING, ignore_errors=True)
+            entry.unlink()
+            return
+        for link in filter(
+            self._images.is_image, (self._files(volume), self.previous_files(volume))
+        ):
+            self._images.erase(link)
+        remove_tree(entry)
 
     def _complete(self, commit: Path) -> None:
         for volume in commit.read_text().split():
-            if self._files(volume).exists():
+            if self._images.is_image(self._files(volume)) or path_exists(self._files(volume)):
                 with suppress(FileNotFoundError):
-                    (self._storage / volume).rename(self._root / volume / "previous")
+                    (self._storage / volume).rename(self.previous_files(volume))
                 self._files(volume).rename(self._storage / volume)
         sync_directory(self._storage)
         commit.unlink()

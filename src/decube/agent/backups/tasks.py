@@ -3,39 +3,44 @@
 from __future__ import annotations
 
 import asyncio
-import re
-import stat
 from collections import defaultdict
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-import msgspec
 import structlog
+from msgspec.structs import replace
 
 from decube.agent.backups.confinement import confine
+from decube.agent.backups.file_capture import CAPTURES, remove_copy
+from decube.agent.backups.freezer import thaw_leftovers
 from decube.agent.backups.hooks import HookRunner
+from decube.agent.backups.instant import NodePods, wait_for_other_nodes
 from decube.agent.backups.moves import receive_volumes, send_volumes
+from decube.agent.backups.restore_space import include_options, measure_restore
+from decube.agent.backups.saving import Saving
 from decube.agent.backups.staging import Staging
-from decube.agent.volumes.local import LocalVolumeDirectoryStore
-from decube.backups import annotations as names
+from decube.agent.volumes.directories import LocalVolumeDirectoryStore
 from decube.backups.protocol import (
     BackupTask,
     Channel,
+    HoldProbesTask,
     Progress,
-    Reached,
     ReceiveTask,
     Report,
     RestoreTask,
     SendTask,
-    VolumeSource,
     VolumeTarget,
 )
 from decube.backups.repositories import VOLUME_DIRECTORY
 from decube.backups.restic import Restic, remove_temporary_files
-from decube.backups.types import Owner, Volume
-from decube.kit.errors import Conflict, DecubeError, NotFound, system_reason
+from decube.backups.types import Volume
+from decube.kit.disk_reserve import SpaceClaim, claim_space
+from decube.kit.errors import Conflict, DecubeError, system_reason
+from decube.kit.ids import RandomIds
+from decube.kit.presence import path_exists
 from decube.kit.tasks import delay_cancellation
+from decube.kube.local_volumes import OnDiskVolumeRecord
 from decube.kube.metadata import name_of, namespace_of
 from decube.kube.pods import pvc_name_of_pod_volume
 
@@ -44,7 +49,9 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.agent.backups.moves import FindWriters
-    from decube.containers.client import ContainerRuntime
+    from decube.agent.runtime.pauses import PodPauses
+    from decube.agent.volumes.trash import VolumeTrash
+    from decube.cri.client import ContainerRuntime
     from decube.kube.api import Pod
 
 _READ_BYTES: Final = 1 << 16
@@ -57,17 +64,21 @@ _log = structlog.get_logger("decube.agent")
 class BackupWorker:
     """The backups and restores of a node."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913, PLR0917 - its dependencies
         self,
         data: Path,
         runtime: ContainerRuntime,
         list_pods: Callable[[], Iterable[Pod]],
         find_writers: FindWriters,
+        pauses: PodPauses,
+        trash: VolumeTrash,
     ) -> None:
         """Complete an interrupted restore, so it must precede all pods. Raises `OSError`."""
         self._directory, self._storage = data.absolute() / "backups", data.absolute() / "storage"
         self._runtime, self._list_pods = runtime, list_pods
-        self._find_writers = find_writers
+        self._find_writers, self._trash = find_writers, trash
+        self.pods = NodePods(list_pods, pauses, self._directory / "freezes")
+        thaw_leftovers(self.pods.freezes)
         self._staging = Staging(self._storage)
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._slots = asyncio.Semaphore(_VOLUMES_AT_ONCE)
@@ -89,6 +100,7 @@ class BackupWorker:
             if not self._is_clean.is_set():
                 with suppress(OSError):  # The next restore of this volume reports it.
                     await asyncio.to_thread(self._staging.discard, self._leftovers)
+                await asyncio.to_thread(remove_copy, self._storage / CAPTURES)
                 self._is_clean.set()
             await asyncio.sleep(_RETRY_S)
 
@@ -101,10 +113,15 @@ class BackupWorker:
 
     async def _serve(self, channel: Channel, address: str) -> None:
         task = await channel.receive()
+        if isinstance(task, HoldProbesTask):
+            async with self.pods.pauses.pausing(task.namespace):
+                await wait_for_other_nodes(channel)  # The server only closes the link.
         if not isinstance(task, BackupTask | RestoreTask | SendTask | ReceiveTask):
             return
+        # The sending side of a conversion holds the lock for both.
+        shares_lock = isinstance(task, ReceiveTask) and task.is_conversion
         try:
-            async with self._locks[task.namespace]:
+            async with nullcontext() if shares_lock else self._locks[task.namespace]:
                 report = await self._do(task, channel, address)
         except DecubeError as error:
             report = Report(errors=[error.message])
@@ -121,7 +138,7 @@ class BackupWorker:
         address: str,
     ) -> Report:
         if isinstance(task, SendTask):
-            return await send_volumes(task, channel, self._storage, self._find_writers)
+            return await send_volumes(task, channel, self._storage, self._find_writers, self.pods)
         if isinstance(task, ReceiveTask):
             await self._is_clean.wait()
             return await receive_volumes(task, channel, self._storage, self._staging)
@@ -134,82 +151,33 @@ class BackupWorker:
         return HookRunner(self._runtime, self._directory / "hooks" / f"{namespace}.json")
 
     async def _back_up(self, task: BackupTask, restic: Restic, channel: Channel) -> Report:
-        hooks, saved = self._hooks(task.namespace), {}
-        await hooks.run_after()
-        limit_s = min((hook.pause_s_max for hook in task.hooks if hook.after), default=None)
-        try:
-            async with asyncio.timeout(limit_s):
-                failures = await hooks.run_before(task.hooks)
-                blocked = {claim for hook in failures for claim in hook.claims}
-                await _wait_for_other_nodes(channel)
-                async with asyncio.TaskGroup() as group:
-                    for source in task.volumes:
-                        if source.claim not in blocked:
-                            saving = self._save_volume(task, source, restic, channel)
-                            saved[source.claim] = group.create_task(saving, name="backup")
-                await _wait_for_other_nodes(channel)
-            failures = await hooks.find_restarts() | failures
-        except TimeoutError:
-            message = f"pods were paused for {limit_s:g} s, the limit of {names.PAUSE_LIMIT}"
-            raise Conflict(message) from None
-        finally:
-            errors = await delay_cancellation(hooks.run_after(), _CLEANUP_S_MAX)
-        volumes = {claim: saving.result() for claim, saving in saved.items()}
-        for hook in failures:
-            for claim in hook.claims:
-                message = f"the hook of pod {hook.pod} has failed"
-                volumes[claim] = Volume(name=claim, state="Failed", message=message)
-        return Report(list(volumes.values()), [*failures.values(), *errors])
-
-    async def _save_volume(
-        self, task: BackupTask, source: VolumeSource, restic: Restic, channel: Channel
-    ) -> Volume:
-        path = self._storage / source.volume
-        try:
-            status = path.stat()
-            if source.directory and not _is_plain_directory(path, source.directory):
-                raise NotFound(f"it has no directory {source.directory}, which {names.FROM} names")
-            async with self._slots:
-                output = await restic.run(
-                    *("backup", f"--host={source.claim}", "--group-by=host"),
-                    *(f"--tag={task.backup}", "--retry-lock=1m", VOLUME_DIRECTORY),
-                    on_status=partial(_send_progress, channel, source.claim),
-                    confine=partial(
-                        confine,
-                        path,
-                        self._mount_point,
-                        directory=source.directory,
-                        is_writable=False,
-                    ),
-                )
-        except DecubeError as error:
-            message = error.message.replace(f"{self._mount_point}/", "")
-            return Volume(name=source.claim, state="Failed", message=message)
-        except OSError as error:
-            message = f"cannot read {path}: {system_reason(error)}"
-            return Volume(name=source.claim, state="Failed", message=message)
-        summary = msgspec.json.decode(output)
-        return Volume(
-            name=source.claim,
-            state="Saved",
-            snapshot=summary["snapshot_id"],
-            files=summary["total_files_processed"],
-            size_bytes=summary["total_bytes_processed"],
-            added_bytes=summary["data_added_packed"],
-            owner=Owner(status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode)),
-        )
+        await self._is_clean.wait()
+        return await Saving(
+            task=task,
+            channel=channel,
+            restic=restic,
+            hooks=self._hooks(task.namespace),
+            node=self.pods,
+            storage=self._storage,
+            mount_point=self._mount_point,
+            slots=self._slots,
+            on_status=partial(_send_progress, channel),
+        ).run()
 
     async def _restore(self, task: RestoreTask, restic: Restic, channel: Channel) -> Report:
         await self._is_clean.wait()
         staging = self._staging
         whole = [target for target in task.volumes if target.is_new or not task.paths]
         try:
-            for target in task.volumes:
-                await self._stage(task, target, restic, channel)
-            await _wait_for_other_nodes(channel)
+            needed = await measure_restore(task, restic, self._storage)
+            async with claim_space(self._storage, "the restore", *needed) as claim:
+                for target in task.volumes:
+                    await claim.guard(self._stage(task, target, restic, channel, claim))
+            await wait_for_other_nodes(channel)
             # Without an `await`, no pod starts between this check and the renames.
             self._require_replaceable(task, whole)
             staging.replace_volumes([target.volume for target in whole])
+            await delay_cancellation(self._keep_replaced(task.namespace, whole), _CLEANUP_S_MAX)
             for target in task.volumes:
                 if target not in whole:
                     staging.check_paths(target.volume, task.paths, overwrite=task.overwrite)
@@ -219,28 +187,56 @@ class BackupWorker:
         return Report([Volume(name=target.claim, state="Restored") for target in task.volumes])
 
     async def _stage(
-        self, task: RestoreTask, target: VolumeTarget, restic: Restic, channel: Channel
+        self,
+        task: RestoreTask,
+        target: VolumeTarget,
+        restic: Restic,
+        channel: Channel,
+        claim: SpaceClaim,
     ) -> None:
-        directory = await _in_thread(self._staging.create, target.volume)
-        patterns = [re.sub(r"[\\*?[]", r"\\\g<0>", path) for path in task.paths]
+        if target.is_new or not task.paths:
+            directory = await _in_thread(self._staging.create, target.volume, target.image)
+        else:
+            directory = await _in_thread(self._staging.create_for_paths, target.volume)
+        restored_bytes = 0
+
+        async def on_status(status: dict[str, Any]) -> None:
+            nonlocal restored_bytes
+            earlier_bytes, restored_bytes = restored_bytes, status.get("bytes_restored", 0)
+            claim.release(restored_bytes - earlier_bytes)
+            await _send_progress(channel, target.claim, status)
+
         async with self._slots:
             await restic.run(
                 *("restore", target.snapshot, f"--target={self._mount_point}"),
                 *("--sparse", "--no-lock"),
-                *(f"--include=/{VOLUME_DIRECTORY}/{pattern}" for pattern in patterns),
-                on_status=partial(_send_progress, channel, target.claim),
+                *include_options(task),
+                on_status=on_status,
                 confine=partial(confine, directory, self._mount_point, is_writable=True),
             )
         await _in_thread(self._staging.finish, target.volume, target.owner)
         overwrite = task.overwrite or target.is_new
         self._staging.check_paths(target.volume, task.paths, overwrite=overwrite)
 
+    async def _keep_replaced(self, namespace: str, targets: list[VolumeTarget]) -> None:
+        """Keep the files that a restore has replaced, so that an undelete can undo it."""
+        storage = LocalVolumeDirectoryStore(self._storage.parent)
+        for target in targets:
+            deletion, previous = target.replaced, self._staging.previous_files(target.volume)
+            has_files = storage.images.is_image(previous) or path_exists(previous)
+            if deletion is not None and deletion.keep_s and has_files:
+                record = storage.read_volume_metadata(target.volume) or OnDiskVolumeRecord()
+                record = replace(record, claim=f"{namespace}/{target.claim}")
+                name = f"pvc-{RandomIds().uid()}"
+                await self._trash.add(name, record, deletion, deletion.keep_s, source=previous)
+
     def _require_replaceable(self, task: RestoreTask, targets: list[VolumeTarget]) -> None:
         """Pods may wait for a directory that is missing, but must not use one that is replaced."""
         namespace = task.namespace
         # Only a directory that has had a volume has a record: a snapshot can make it new again.
-        record_of = LocalVolumeDirectoryStore(self._storage.parent).read_volume_metadata
-        existing = [target for target in targets if (self._storage / target.volume).exists()]
+        storage = LocalVolumeDirectoryStore(self._storage.parent)
+        record_of = storage.read_volume_metadata
+        existing = [target for target in targets if storage.exists(target.volume)]
         claims = {t.claim for t in existing if not t.is_new or record_of(t.volume)}
         if claims and not task.overwrite:
             raise Conflict(
@@ -258,17 +254,6 @@ async def _in_thread(function: Callable[..., Any], *arguments: object) -> Any:  
     return await delay_cancellation(asyncio.to_thread(function, *arguments), _CLEANUP_S_MAX)
 
 
-async def _wait_for_other_nodes(channel: Channel) -> None:
-    await channel.send(Reached())
-    await channel.receive()
-
-
 async def _send_progress(channel: Channel, claim: str, status: dict[str, Any]) -> None:
     done_bytes = status.get("bytes_done") or status.get("bytes_restored", 0)
-    await channel.send(Progress(claim, done_bytes, status.get("total_bytes", 0)))
-
-
-def _is_plain_directory(root: Path, directory: str) -> bool:
-    """Only for a clear message: the confinement rejects links."""
-    path = root.resolve() / directory
-    return path.is_dir() and path.resolve() == path
+    await channel.send(Progress(claim, done_bytes, status.get("total_bytes", 0), status["stall"]))

@@ -15,6 +15,8 @@ import msgspec
 BLOCK_BYTES: Final = 128 << 10
 DEPTH_MAX: Final = 200
 OPEN_DIRECTORY: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
+OPEN_ENTRY: Final = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
+"""This follows no link, and opens no device or pipe."""
 _LABEL: Final = "security.selinux"
 """It belongs to the node, whose runtime sets it for each pod."""
 
@@ -92,3 +94,25 @@ def extended_attribute_names(path: str) -> list[str]:
         if error.errno != errno.ENOTSUP:
             raise
         return []
+
+
+def read_attributes(descriptor: int) -> Attributes:
+    """Return the metadata of an open entry. Raises `OSError`."""
+    status, path, extended = os.fstat(descriptor), path_of(descriptor), {}
+    for name in extended_attribute_names(path):
+        try:
+            extended[os.fsencode(name)] = os.getxattr(path, name)
+        except OSError as error:
+            if error.errno != errno.ENODATA:  # It was just removed.
+                raise
+    return Attributes(status.st_uid, status.st_gid, status.st_mode, status.st_mtime_ns, extended)
+
+
+def find_data(file: int, offset: int, end: int) -> int:
+    """Return the first offset from `offset` on that is not in a hole, at most `end`."""
+    try:
+        return min(os.lseek(file, offset, os.SEEK_DATA), end)
+    except OSError as error:
+        if error.errno != errno.ENXIO:
+            raise
+        return end

@@ -1,4 +1,4 @@
-"""Applies the changes of a `TreeSender` to a directory that no pod can reach.
+"""Applies the changes of a `TreeWalker` to a directory that no pod can reach.
 
 The other node is not trusted: no change leads outside the directory. All methods block, and raise
 `OSError`.
@@ -11,11 +11,12 @@ import os
 import shutil
 import stat
 from contextlib import ExitStack, suppress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from decube.agent.backups.tree_changes import (
     DEPTH_MAX,
     OPEN_DIRECTORY,
+    OPEN_ENTRY,
     Attributes,
     Change,
     Enter,
@@ -33,8 +34,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
 
-_OPEN_ENTRY: Final = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
-
 
 class TreeReceiver:
     """The copy of one volume, in the empty directory `top`."""
@@ -43,6 +42,11 @@ class TreeReceiver:
         self._top = os.open(top, OPEN_DIRECTORY)
         self._open: list[int] = []
         """The directories down to the current one, and then its open file."""
+
+    @property
+    def current(self) -> int:
+        """The file or directory that was entered last."""
+        return self._open[-1]
 
     def begin_pass(self) -> None:
         """Start at the top."""
@@ -58,7 +62,7 @@ class TreeReceiver:
                 case Enter(name, is_directory):
                     self._open.append(_enter(current, _checked(name), is_directory=is_directory))
                 case Write(offset, data):
-                    _write(current, offset, data)
+                    write_all(current, offset, data)
                 case Leave(attributes, size):
                     if size is not None:
                         os.ftruncate(current, size)
@@ -108,10 +112,11 @@ def _enter(directory: int, name: bytes, *, is_directory: bool) -> int:
     with suppress(FileNotFoundError):
         if not stat.S_ISREG(os.lstat(name, dir_fd=directory).st_mode):
             raise OSError(errno.EPROTO, "a change writes to a link or a device")
-    return os.open(name, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600, dir_fd=directory)
+    return os.open(name, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600, dir_fd=directory)
 
 
-def _write(file: int, offset: int, data: bytes) -> None:
+def write_all(file: int, offset: int, data: bytes | memoryview) -> None:
+    """Write at an offset, also if that takes several calls."""
     while data:
         written = os.pwrite(file, data, offset)
         offset, data = offset + written, data[written:]
@@ -130,7 +135,7 @@ def _create_special(directory: int, special: Special) -> None:
         os.symlink(special.target, name, dir_fd=directory)
     else:
         os.mknod(name, mode, special.device, dir_fd=directory)
-    entry = os.open(name, _OPEN_ENTRY, dir_fd=directory)
+    entry = os.open(name, OPEN_ENTRY, dir_fd=directory)
     try:
         _set_attributes(entry, special.attributes)
     finally:

@@ -24,7 +24,7 @@ from decube.agent.network.firewall.controller import (
 )
 from decube.agent.network.firewall.traffic import AllowedPodTraffic, DefaultDropChain
 from decube.agent.node_services.standby import API_PORT, DNS_PORT
-from decube.containers.simulated.network import CniNetwork
+from decube.cri.simulated.network import CniNetwork
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.net.addresses import Address
 from decube.kit.net.local_addresses import route_source

@@ -25,16 +25,21 @@ from decube.agent.service_proxy.netlink import (
 )
 from decube.agent.service_proxy.table import INITIAL_CHAINS
 from decube.client.tls import insecure_tls_context
-from decube.containers.simulated import namespaces
+from decube.cri.simulated import namespaces
 from decube.kit.errors import Unavailable, system_reason
-from decube.kit.http.messages import MalformedMessage, encode_request_head, is_success, read_status
+from decube.kit.http.messages import (
+    MalformedMessage,
+    encode_request_head,
+    is_success,
+    read_response_head,
+)
 from decube.kit.net.addresses import Address
 from decube.kit.net.ip_families import IPV4, ip_family_of, socket_family_of
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable
 
-    from decube.containers.simulated.network import CniNetwork
+    from decube.cri.simulated.network import CniNetwork
     from decube.model.cluster_networks import ClusterNetworks
 
 PORT: Final = 8080
@@ -142,7 +147,7 @@ async def probe_api_server(client: ConnectivityTestPod, networks: ClusterNetwork
         )
         try:
             writer.write(encode_request_head("GET", "/version", [("host", name)]))
-            status = await read_status(reader)
+            status, _ = await read_response_head(reader)
         except (EOFError, MalformedMessage) as error:
             raise Unavailable(f"{Address(address, API_PORT)} does not respond with HTTP") from error
         finally:

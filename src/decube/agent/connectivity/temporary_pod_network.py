@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from decube.agent.connectivity import probes
 from decube.agent.connectivity.probes import probe_service_cluster_ip
@@ -42,8 +42,8 @@ from decube.agent.node_services.standby import API_PORT, DNS_PORT
 from decube.agent.service_proxy.desired_state import DesiredProxyState
 from decube.agent.service_proxy.nft import find_unsupported_nftables_features
 from decube.agent.service_proxy.nftables import NftablesProxier
-from decube.containers.simulated import namespaces
-from decube.containers.simulated.network import CniNetwork
+from decube.cri.simulated import namespaces
+from decube.cri.simulated.network import CniNetwork
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.net.addresses import Address
@@ -58,7 +58,6 @@ if TYPE_CHECKING:
     from decube.agent.connectivity.probes import ConnectivityResult, ConnectivityTestPod
     from decube.kube.api import NetworkPolicy, NetworkPolicyIngressRule, Service
 
-T = TypeVar("T")
 _SAMPLE_CIDR: Final = "10.240.0.0/24"
 _SAMPLE_ADDRESS: Final = "10.240.0.2"
 _RULE: Final[NetworkPolicyIngressRule] = {
@@ -140,7 +139,7 @@ def _pod_cidrs_for_test_node(networks: ClusterNetworks) -> tuple[str, ...]:
     )
 
 
-async def _run_in_new_network_namespace(function: Callable[[], Coroutine[Any, Any, T]]) -> T:
+async def _run_in_new_network_namespace[T](function: Callable[[], Coroutine[Any, Any, T]]) -> T:
     """Run a coroutine in a new network namespace. Raises `Unavailable`.
 
     Uses a new thread and event loop, so that subprocesses and worker threads inherit the namespace.

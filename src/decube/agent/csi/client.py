@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.containers.rpc import CALL_S_MAX, SocketClient
+from decube.cri.rpc import CALL_S_MAX, SocketClient
 from decube.kit.grpc.status import RpcError, StatusCode
 from decube.pb.csi import csi_pb2 as pb
 

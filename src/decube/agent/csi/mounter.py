@@ -40,6 +40,7 @@ from decube.agent.csi.volume_spec import (
 from decube.agent.fs_group import apply_fs_group
 from decube.agent.mounts import is_mount_point, make_mount_shared
 from decube.kit.errors import DecubeError, Internal, Unavailable, Unimplemented
+from decube.kit.presence import directory_exists, path_exists
 from decube.kube.metadata import is_terminating, name_of, uid_of
 from decube.kube.quantities import parse_quantity
 from decube.kube.volumes import csi_volume_name_in_node_status
@@ -316,7 +317,7 @@ class CsiMounter:
     def _is_volume_possibly_staged(self, record: CsiVolumeData) -> bool:
         path = self._paths.staging_path(record)
         # Block volumes share the parent. `stat` of a dead network filesystem would hang.
-        return path.parent.exists() and (not record.is_block or path in path.parent.iterdir())
+        return path_exists(path.parent) and (not record.is_block or path in path.parent.iterdir())
 
     def uids_of_pods_with_volumes(self) -> set[str]:
         """Return the uids of the pods that have CSI volumes."""
@@ -354,7 +355,7 @@ def _remove_staging_directories(staging_path: Path) -> None:
 def _remove_empty_mount_point(path: Path) -> None:
     """Remove a leftover mount point, unless it is still mounted or has content."""
     with suppress(OSError):
-        if path.is_dir():
+        if directory_exists(path):
             path.rmdir()
         elif not path.stat().st_size:
             path.unlink()

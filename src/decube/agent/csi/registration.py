@@ -15,7 +15,7 @@ import msgspec
 import structlog
 
 from decube.agent.csi.client import CsiDriverClient
-from decube.containers.rpc import SocketClient
+from decube.cri.rpc import SocketClient
 from decube.kit.errors import DecubeError, Invalid, NotFound, Unavailable
 from decube.kube.kinds import CSI_NODES, NODES
 from decube.kube.metadata import annotations_of, labels_of

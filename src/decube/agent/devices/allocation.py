@@ -19,7 +19,7 @@ import msgspec
 
 from decube.agent.devices.checkpoint import ContainerAllocation
 from decube.agent.node_state.admission import resources_served_by_claim
-from decube.containers.types import Mount
+from decube.cri.types import Mount
 from decube.kit.errors import DecubeError, Internal, Unavailable
 from decube.kube.metadata import key_of, uid_of
 from decube.kube.pods import init_and_regular_containers, is_sidecar

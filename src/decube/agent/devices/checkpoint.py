@@ -17,7 +17,7 @@ import msgspec
 import structlog
 
 from decube.agent.devices.types import NODE_FILE, POD_FILE
-from decube.containers.types import Mount
+from decube.cri.types import Mount
 from decube.kit.errors import Internal, Unavailable, system_reason
 from decube.kit.files import replace_file_durably, sync_directory
 

@@ -78,7 +78,7 @@ class ClaimPreparer:
         for name in sorted(set(resource_claim_names_of_pod(pod)) - recorded):
             try:
                 claim = dict(await self._api.get(RESOURCE_CLAIMS, namespace_of(pod), name))
-            except (NotFound, Denied):  # A node may read only the claims of pods that exist.
+            except NotFound, Denied:  # A node may read only the claims of pods that exist.
                 continue
             record = _new_record(claim)
             if not record.drivers:  # It is released. A driver ignores what it has not prepared.

@@ -15,7 +15,7 @@ from urllib.parse import urlencode
 
 import structlog
 
-from decube.containers.rpc import SocketClient
+from decube.cri.rpc import SocketClient
 from decube.kit.errors import DecubeError, Invalid, Unavailable, Unimplemented
 from decube.kube.validation.formats import subdomain
 from decube.pb.devices import dra_health_pb2 as pb

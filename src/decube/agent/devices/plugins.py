@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.agent.devices.types import DeviceCounts
-from decube.containers.rpc import SocketClient, is_unreachable
+from decube.cri.rpc import SocketClient, is_unreachable
 from decube.kit.errors import DecubeError, Invalid, Unavailable
 from decube.kit.grpc.unary_server import serve_unary_calls
 from decube.kube.resource_lists import is_native_resource

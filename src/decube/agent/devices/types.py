@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.containers.types import Mount
+    from decube.cri.types import Mount
 
 NODE_FILE: Final = "devices.json"
 """In the data directory: the resources and drivers that this node has had."""

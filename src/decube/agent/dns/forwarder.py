@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 from collections import OrderedDict
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.agent.dns.messages import (
     FORMERR,
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from decube.agent.dns.resolv_conf import NameServer
     from decube.kit.clock import Clock
 
-_CacheKey: TypeAlias = tuple[bytes, int, bool, bool]
+type _CacheKey = tuple[bytes, int, bool, bool]
 _HEDGE_DELAY_S: Final = 1.0
 _RESEND_DELAY_S: Final = 2.0
 _TIMEOUT_S: Final = 4.5
@@ -167,7 +167,7 @@ async def _query_upstream(server: NameServer, query: DnsQuery) -> DnsResponse | 
             # Some routers reject EDNS.
             message.use_edns(edns=False)
             response = await _query_udp_with_tcp_fallback(message, server)
-    except (dns.exception.DNSException, OSError, EOFError):
+    except dns.exception.DNSException, OSError, EOFError:
         return None
     if response.rcode() not in (NOERROR, NXDOMAIN):
         return SERVFAIL_RESPONSE

@@ -10,7 +10,7 @@ import asyncio
 import socket
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from decube.agent.dns.messages import (
     SERVFAIL_RESPONSE,
@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from decube.agent.dns.messages import DnsQuery
     from decube.agent.dns.resolver import Resolver
 
-SocketBinder: TypeAlias = Callable[[socket.SocketKind, str, int], socket.socket]
-_ClientAddress: TypeAlias = tuple[str | int, ...]
+type SocketBinder = Callable[[socket.SocketKind, str, int], socket.socket]
+type _ClientAddress = tuple[str | int, ...]
 _CONNECTIONS_MAX: Final = 100
 _IDLE_TIMEOUT_S: Final = 10.0
 _DRAIN_S_MAX: Final = 1.0
@@ -93,7 +93,7 @@ class UdpListener:
             except Invalid:
                 self._send_response(encode_response_to_invalid_query(message), client)
                 continue
-            response = self._resolver.resolve_from_zone_or_cache(query)
+            response = self._resolver.resolve_from_zone_or_cache(query, client[0])
             if response is None and len(self._pending) < self._pending_max:
                 task = asyncio.create_task(
                     self._resolve_and_respond(query, client), name="dns-query"
@@ -152,20 +152,18 @@ class TcpListener:
                         size = int.from_bytes(await reader.readexactly(2), "big")
                         query = await reader.readexactly(min(size, _QUERY_BYTES_MAX))
                         with self._slots.busy(slot):
-                            response = await self._answer_query(query)
+                            response = await self._answer_query(query, peer_address(writer))
                         writer.write(len(response).to_bytes(2, "big") + response)
                         await writer.drain()
-        except (OSError, TimeoutError, asyncio.IncompleteReadError):
+        except OSError, TimeoutError, asyncio.IncompleteReadError:
             pass
         finally:
             writer.close()
 
-    async def _answer_query(self, message: bytes) -> bytes:
+    async def _answer_query(self, message: bytes, client_ip: str) -> bytes:
         try:
             query = parse_query(message)
         except Invalid:
             return encode_response_to_invalid_query(message)
-        response = self._resolver.resolve_from_zone_or_cache(query) or await self._resolver.resolve(
-            query
-        )
-        return encode_response(query, response, TCP_SIZE_MAX)
+        response = self._resolver.resolve_from_zone_or_cache(query, client_ip)
+        return encode_response(query, response or await self._resolver.resolve(query), TCP_SIZE_MAX)

@@ -9,7 +9,7 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.containers.types import DnsConfig
+from decube.cri.types import DnsConfig
 from decube.kit.net.listening_sockets import has_udp_listener
 from decube.kit.text import decode
 
@@ -63,11 +63,7 @@ class ResolvConfReloader:
 
 def read_resolv_conf(file: Path) -> DnsConfig:
     """Read a file like the kubelet's `parseResolvConf`, but drop all comments. Raises `OSError`."""
-    content = file.read_bytes()
-    try:
-        text = decode(content)
-    except ValueError:  # a comment in another encoding
-        text = content.decode(errors="replace")
+    text = decode(file.read_bytes(), errors="replace")  # A comment may be in another encoding.
     servers: list[str] = []
     searches: list[str] = []
     options: list[str] = []
@@ -93,5 +89,5 @@ def _normalize_address(host: str) -> str:
     """Return an address in its usual spelling, or "". glibc also reads ones like `127.1`."""
     try:
         return str(ip_address(host if ":" in host else socket.inet_aton(host)))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""

@@ -21,11 +21,17 @@ class Resolver:
         self._zone = zone
         self._forwarder = forwarder
 
-    def resolve_from_zone_or_cache(self, query: DnsQuery) -> DnsResponse | None:
+    def resolve_from_zone_or_cache(
+        self, query: DnsQuery, client_ip: str = ""
+    ) -> DnsResponse | None:
         """Answer a DNS query from the cluster's records or the cache; None if neither can."""
         if query.has_unknown_edns_version:
             return DnsResponse(NOERROR)
-        response = self._zone.lookup(query) or self._forwarder.cached_response(query)
+        response = (
+            self._zone.lookup(query)
+            or self._zone.lookup_for_client(query, client_ip)
+            or self._forwarder.cached_response(query)
+        )
         if response is None or _is_external_name_cname(query, response):
             return None
         return _rotate_address_records(query, response)

@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import struct
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from decube.agent.dns.compose_names import compose_records_by_name
 from decube.agent.dns.forwarder import Forwarder
 from decube.agent.dns.journal import DnsRecordsFile
 from decube.agent.dns.listeners import (
@@ -25,6 +26,7 @@ from decube.agent.node_state.services import EndpointSliceIndex, ServiceAndEndpo
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.net.addresses import Address
 from decube.kit.tasks import cooperative_batches, wait_at_most
+from decube.kube.docker.compose_networks import has_names
 from decube.model.cluster_networks import DEFAULT_NETWORKS
 
 if TYPE_CHECKING:
@@ -37,7 +39,6 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.kube.metadata import KubernetesObject, ObjectKey
 
-ObjectT = TypeVar("ObjectT", bound="KubernetesObject")
 _BIND_RETRY_S: Final = 2.0
 _SAVE_RETRY_S: Final = 10.0
 _BATCH_SIZE: Final = 50
@@ -54,6 +55,7 @@ class ClusterDnsServer:
     `upstreams` returns the servers to forward to, like `ResolvConfReloader.name_servers`. With
     port 0 the kernel chooses a port, which is in `port` once the server is ready. With a
     `zone_file`, it answers from the last saved records until the informers have synced.
+    `has_all_ports` is whether this node's proxy can forward all ports of a cluster IP.
     """
 
     def __init__(  # noqa: PLR0913 - its dependencies
@@ -68,6 +70,7 @@ class ClusterDnsServer:
         domain: str = DEFAULT_NETWORKS.cluster_domain,
         zone_file: Path | None = None,
         bind: SocketBinder = bind_socket,
+        has_all_ports: bool = False,
     ) -> None:
         self._bind = bind
         self.port = port
@@ -80,7 +83,9 @@ class ClusterDnsServer:
         journal = None if zone_file is None else DnsRecordsFile(zone_file, zone)
         if journal is not None:
             journal.load()
-        self._updater = _ZoneUpdater(informers, zone, problems, journal)
+        self._updater = _ZoneUpdater(
+            informers, zone, problems, journal, has_all_ports=has_all_ports
+        )
         self._resolver = Resolver(zone, Forwarder(self._upstreams_without_self, clock))
 
     async def run(self) -> None:
@@ -129,7 +134,10 @@ class _ZoneUpdater:
         zone: ClusterDnsZone,
         problems: NodeProblemTracker,
         journal: DnsRecordsFile | None,
+        *,
+        has_all_ports: bool,
     ) -> None:
+        self._has_all_ports = has_all_ports
         self._informers = informers
         self._journal = journal
         self._zone = zone
@@ -156,7 +164,7 @@ class _ZoneUpdater:
             )
             tasks.create_task(self._run_record_update_loop(), name="dns-records")
 
-    async def _watch_and_mark_services_dirty(
+    async def _watch_and_mark_services_dirty[ObjectT: KubernetesObject](
         self,
         informer: SharedInformer[ObjectT],
         affected_services: Callable[[ObjectKey, ObjectT | None], Iterable[ObjectKey]],
@@ -202,10 +210,13 @@ class _ZoneUpdater:
         subject = f"Service {key[0]}/{key[1]}"
         self._errors.pop(subject, None)
         if service is not None:
+            slices, domain = self._slices.slices_of_service(key), self._zone.domain
             try:
-                records = service_dns_records_by_name(
-                    service, self._slices.slices_of_service(key), self._zone.domain
-                )
+                records = service_dns_records_by_name(service, slices, domain)
+                if has_names(service):
+                    records |= compose_records_by_name(
+                        service, slices, domain, has_all_ports=self._has_all_ports
+                    )
             except (Invalid, ValueError, LookupError, TypeError, struct.error) as error:
                 # One invalid Service must not break DNS for all others.
                 self._errors[subject] = f"it has no names: {error}"

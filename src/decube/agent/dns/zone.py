@@ -7,9 +7,10 @@ to NXDOMAIN matters: musl's resolver stops its search at a name that exists, and
 from __future__ import annotations
 
 import struct
+from collections import Counter
 from contextlib import suppress
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.agent.dns.messages import (
     AAAA,
@@ -39,10 +40,16 @@ if TYPE_CHECKING:
     from decube.kube.api import DiscoveryV1EndpointPort, EndpointSlice, Service, ServicePort
     from decube.kube.metadata import ObjectKey
 
-RecordsByName: TypeAlias = dict[bytes, tuple[DnsRecord, ...]]
-_NamedRecord: TypeAlias = tuple[bytes, DnsRecord]
+type RecordsByName = dict[bytes, tuple[DnsRecord, ...]]
+type _NamedRecord = tuple[bytes, DnsRecord]
 TTL_S: Final = 5
 """Short, because the endpoints of headless Services change."""
+OVERRIDE_SUFFIX: Final = b"\xff"
+"""Follows a name in the key of records that take precedence over a Service's ordinary ones."""
+CLIENT_SUFFIX: Final = b"\xfe"
+"""Follows a pod's IP in the key of records whose data are the domains that are searched for it."""
+INTERNAL_SUFFIX: Final = b"\xfd"
+"""Follows a pod's IP in the key of a record that says that its queries are not forwarded."""
 _SPECIFICATION_VERSION: Final = b"1.1.0"
 _SOA_NUMBERS: Final = struct.pack("!5I", 1, 7200, 1800, 86400, TTL_S)
 """Serial, refresh, retry, expire, and the TTL of negative responses."""
@@ -72,7 +79,7 @@ class ClusterDnsZone:
             encode_subdomain_name("dns-version", self.domain): (
                 DnsRecord(b"", TXT, TTL_S, version),
             ),
-            server: (_a_or_aaaa_record(server_ip),),
+            server: (a_or_aaaa_record(server_ip),),
         }
         self.replace_service_records(_STATIC_RECORDS_KEY, static_records)
         del self.records_by_service[_STATIC_RECORDS_KEY]  # They are never replaced.
@@ -80,11 +87,10 @@ class ClusterDnsZone:
     def replace_service_records(self, service: ObjectKey, new: RecordsByName) -> None:
         """Replace all records of a Service."""
         for name, records in self.records_by_service.pop(service, {}).items():
-            old = set(records)
-            # Two Services can each have a PTR record for the same pod IP.
-            remaining = tuple(record for record in self._records.pop(name) if record not in old)
+            # Two Services can each have a record for the same pod IP, even an equal one.
+            remaining = Counter(self._records.pop(name)) - Counter(records)
             if remaining:
-                self._records[name] = remaining
+                self._records[name] = tuple(remaining.elements())
             else:
                 self._update_subdomain_counts(name, -1)
         for name, records in new.items():
@@ -97,7 +103,7 @@ class ClusterDnsZone:
     def lookup(self, query: DnsQuery) -> DnsResponse | None:
         """Return the authoritative response, or None if the query must be forwarded."""
         name, qtype = query.lower_name, query.qtype
-        records = self._records.get(name)
+        records = self._records.get(name + OVERRIDE_SUFFIX) or self._records.get(name)
         if not name.endswith(self.domain):
             if records and qtype == PTR:
                 return DnsResponse(NOERROR, records, is_authoritative=True)
@@ -109,10 +115,25 @@ class ClusterDnsZone:
                 return SERVFAIL_RESPONSE
             rcode = NOERROR if name in self._descendant_counts else NXDOMAIN
             return DnsResponse(rcode, (), self._soa, is_authoritative=True)
+        if qtype == SRV and name in self._records:
+            records = self._records[name]
         if qtype != ANY:
             rtypes = qtype, CNAME
             records = tuple([record for record in records if record.rtype in rtypes])
         return DnsResponse(NOERROR, records, () if records else self._soa, is_authoritative=True)
+
+    def lookup_for_client(self, query: DnsQuery, client_ip: str) -> DnsResponse | None:
+        """Answer a pod of a Compose file that asks for a service's name without a search domain.
+
+        nginx and HAProxy do that, because Docker's resolver needs none. For a pod with only
+        internal networks, no other name exists.
+        """
+        for searched in self._records.get(client_ip.encode() + CLIENT_SUFFIX, ()):
+            name = query.lower_name[:-1] + searched.data
+            if name + OVERRIDE_SUFFIX in self._records:
+                return self.lookup(query._replace(lower_name=name))
+        is_internal = client_ip.encode() + INTERNAL_SUFFIX in self._records
+        return DnsResponse(NXDOMAIN) if is_internal else None
 
     def _update_subdomain_counts(self, name: bytes, delta: int) -> None:
         """Update the number of DNS names below each parent domain of an added or removed name."""
@@ -153,7 +174,7 @@ def _build_service_records(
     include_unready = spec.get("publishNotReadyAddresses", False)
     endpoints = list(_endpoints_of_slices(name, slices, include_unready=include_unready))
     if spec.get("clusterIP") == "None":
-        records = [(name, _a_or_aaaa_record(endpoint.ip)) for endpoint in endpoints]
+        records = [(name, a_or_aaaa_record(endpoint.ip)) for endpoint in endpoints]
         for endpoint in endpoints:
             records += _srv_records_for_ports(name, endpoint.name, endpoint.ports)
     else:
@@ -161,11 +182,11 @@ def _build_service_records(
         ips = spec.get("clusterIPs") or [spec.get("clusterIP", "")]
         # Earlier releases accepted several IPv4 addresses. Only the first is proxied.
         for ip in filter(None, (first_of_family(ips, family) for family in IP_FAMILIES)):
-            records += [(name, _a_or_aaaa_record(ip)), _ptr_record_for_ip(ip, name)]
+            records += [(name, a_or_aaaa_record(ip)), _ptr_record_for_ip(ip, name)]
         # Behind a cluster IP, only endpoints with a `hostname` get their own name.
         endpoints = [endpoint for endpoint in endpoints if endpoint.has_hostname]
     for endpoint in endpoints:
-        records.append((endpoint.name, _a_or_aaaa_record(endpoint.ip)))
+        records.append((endpoint.name, a_or_aaaa_record(endpoint.ip)))
         records.append(_ptr_record_for_ip(endpoint.ip, endpoint.name))
     return records
 
@@ -190,7 +211,7 @@ def _endpoints_of_slices(
                 )
 
 
-def _a_or_aaaa_record(ip: str) -> DnsRecord:
+def a_or_aaaa_record(ip: str) -> DnsRecord:
     """Return the A or AAAA record for an IP."""
     packed = ip_address(ip).packed
     return DnsRecord(b"", A if len(packed) == 4 else AAAA, TTL_S, packed)  # noqa: PLR2004 - IPv4
@@ -240,6 +261,6 @@ def _resolve_ip_based_pod_name(labels: bytes) -> tuple[DnsRecord, ...] | None:
         return None
     is_ipv4 = dashed_ip.count("-") == 3 and "--" not in dashed_ip  # noqa: PLR2004 - four octets
     try:
-        return (_a_or_aaaa_record(dashed_ip.replace("-", "." if is_ipv4 else ":")),)
+        return (a_or_aaaa_record(dashed_ip.replace("-", "." if is_ipv4 else ":")),)
     except ValueError:
         return None

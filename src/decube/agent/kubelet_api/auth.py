@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import math
 import ssl
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.kit.errors import DecubeError, Denied, Exhausted, Unauthenticated, Unavailable
 from decube.kit.http.messages import bearer_token
@@ -38,7 +38,6 @@ _ALLOWED_TTL_S: Final = 60.0
 _DENIED_TTL_S: Final = 5.0
 _DECISIONS_MAX: Final = 1000
 _REVIEW_S_MAX: Final = 8.0
-_ReviewT = TypeVar("_ReviewT", "TokenReview", "SubjectAccessReview")
 
 
 class _AuthorizationDecision(NamedTuple):
@@ -129,12 +128,14 @@ class DelegatingAuthorizer:
         ttl_s = _ALLOWED_TTL_S if is_allowed else _DENIED_TTL_S
         return _AuthorizationDecision(name, is_allowed, self._clock.monotonic_s() + ttl_s)
 
-    async def _create_token_or_access_review(self, review: _ReviewT) -> _ReviewT:
+    async def _create_token_or_access_review[ReviewT: (TokenReview, SubjectAccessReview)](
+        self, review: ReviewT
+    ) -> ReviewT:
         """Create a TokenReview or SubjectAccessReview, and return it with its status."""
         kind = review["kind"]
         path = f"/apis/{review['apiVersion']}/{kind.lower()}s"
         try:
-            completed: _ReviewT = await self._api.call("POST", path, review)
+            completed: ReviewT = await self._api.call("POST", path, review)
         except DecubeError as error:
             # Not the cause: it may concern the node's own credentials, and anybody gets this text.
             raise Unavailable(f"the API server did not complete a {kind}") from error

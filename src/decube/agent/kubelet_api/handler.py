@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
 
@@ -11,6 +12,7 @@ from decube.agent.kubelet_api.summary import SummaryProvider
 from decube.agent.kubelet_api.usage import UsageCollector
 from decube.agent.kubelet_api.usage_metrics import cadvisor_metrics_page, resource_metrics_page
 from decube.agent.kubelet_api.volume_stats import VolumeStatsCache, read_filesystem_stats
+from decube.agent.monitoring.listening_ports import read_listening_ports
 from decube.agent.runtime.cri_config import POD_UID_LABEL
 from decube.agent.runtime.state import IMAGE_ANNOTATION
 from decube.kit.errors import NotFound
@@ -18,6 +20,8 @@ from decube.kit.http.server import Response, json_response
 from decube.kit.prometheus_text import MEDIA_TYPE, MetricsPage
 from decube.kube.local_volumes import SIZES_PATH
 from decube.kube.metadata import key_of, uid_of
+from decube.kube.nodes import LISTENERS_PATH
+from decube.kube.pods import host_ports_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -53,6 +57,7 @@ class KubeletApiHandler:
             "/metrics/slis": self._serve_sli_metrics,
             "/pods": self._serve_pods,
             "/runningpods": self._serve_running_pods,
+            LISTENERS_PATH: self._serve_listening_ports,
             SIZES_PATH: self._serve_local_volume_sizes,
             "/stats/summary": self._serve_stats_summary,
         }
@@ -105,6 +110,15 @@ class KubeletApiHandler:
         paths = {path.name: path for path in (self._options.data / "storage").glob("[a-z0-9]*")}
         stats = await self._sizes.measure_directories(paths)
         return json_response({name: measured.used_bytes for name, measured in stats.items()})
+
+    async def _serve_listening_ports(self, _: Request) -> Response:
+        """Include the host ports of pods, which have rules in the place of sockets."""
+        listeners = await asyncio.to_thread(read_listening_ports)
+        for pod in self._list_allocated_pods():
+            for port in host_ports_of(pod["spec"]):
+                address = port.get("hostIP", "").replace("0.0.0.0", "")  # noqa: S104 - not bound
+                listeners.append((address, port["hostPort"], port.get("protocol", "TCP")))
+        return json_response(listeners)
 
     async def _serve_pods(self, _: Request) -> Response:
         return _pod_list_response(self._list_pods())

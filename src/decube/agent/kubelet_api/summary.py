@@ -27,7 +27,7 @@ if TYPE_CHECKING:
         VolumeStatsCache,
     )
     from decube.agent.pods.context import PodWorkerDependencies
-    from decube.containers.cgroup_stats import CgroupStats
+    from decube.cri.cgroup_stats import CgroupStats
 
 _Json = dict[str, Any]
 _NANO: Final = 10**9

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.agent.host_stats import read_host_cpu_times, read_meminfo
 from decube.agent.runtime.state import IMAGE_ANNOTATION
-from decube.containers.cgroup_stats import CgroupReader, CgroupStats, find_container_cgroup
-from decube.containers.cgroups import PodCgroup
+from decube.cri.cgroup_stats import CgroupReader, CgroupStats, find_container_cgroup
+from decube.cri.cgroups import PodCgroup
 from decube.kit.errors import NotFound
 from decube.kube.metadata import uid_of
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
     from decube.agent.pods.context import PodWorkerDependencies
-    from decube.containers.types import ContainerInstance, ContainerStats, Sandbox
+    from decube.cri.types import ContainerInstance, ContainerStats, Sandbox
     from decube.kube.api import Pod
 
 _IGNORED_INTERFACES: Final = ("lo", "veth", "cali", "lxc")

@@ -14,7 +14,7 @@ import os
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.agent.kubelet_api.usage import InterfaceStats
-from decube.containers.cgroup_stats import DiskIo
+from decube.cri.cgroup_stats import DiskIo
 from decube.kit.prometheus_text import MetricsPage, format_labels
 
 if TYPE_CHECKING:
@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 
     from decube.agent.kubelet_api.usage import MeasuredNodeStats
     from decube.agent.kubelet_api.volume_stats import FilesystemStats
-    from decube.containers.cgroup_stats import CgroupStats
-    from decube.containers.types import Sandbox
+    from decube.cri.cgroup_stats import CgroupStats
+    from decube.cri.types import Sandbox
 
 _NANO: Final = 10**9
 _NS_PER_MS: Final = 10**6

@@ -10,7 +10,7 @@ import asyncio
 import os
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.agent.host_stats import disk_usage
 from decube.agent.volumes.sources import volumes_in_use
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from decube.agent.pods.context import PodWorkerDependencies
     from decube.kube.api import Pod
 
-_K = TypeVar("_K")
 _AGE_S_MAX: Final = 60.0
 _WAIT_S_MAX: Final = 2.0
 
@@ -75,7 +74,7 @@ class VolumeStatsCache:
                     with suppress(DecubeError):
                         mounted = await self._node.volumes.find_mounted_claim(pod, volume, claim)
                         key = (metadata["uid"], volume["name"])
-                        paths[key] = mounted.path
+                        paths[key] = mounted.limited_by or mounted.path
                         claims[key] = PvcVolumeStats(
                             metadata["namespace"], claim, mounted.plugin, None
                         )
@@ -85,16 +84,16 @@ class VolumeStatsCache:
         )
         return {key: claim._replace(stats=stats.get(key)) for key, claim in claims.items()}
 
-    async def measure_directories(self, paths: Mapping[_K, Path]) -> dict[_K, FilesystemStats]:
+    async def measure_directories[K](self, paths: Mapping[K, Path]) -> dict[K, FilesystemStats]:
         """Return filesystem stats for directories, with the usage of the directory alone."""
         return await self._refresh_volume_stats(paths, _read_directory_stats, asyncio.to_thread)
 
-    async def _refresh_volume_stats(
+    async def _refresh_volume_stats[K](
         self,
-        paths: Mapping[_K, Path],
+        paths: Mapping[K, Path],
         read: Callable[[Path], FilesystemStats],
         run: Callable[[Callable[[], FilesystemStats]], Awaitable[FilesystemStats]],
-    ) -> dict[_K, FilesystemStats]:
+    ) -> dict[K, FilesystemStats]:
         now_s = self._node.clock.monotonic_s()
 
         async def update(path: Path) -> None:

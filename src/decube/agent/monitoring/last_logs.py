@@ -20,12 +20,13 @@ from decube.kube.usage.deleted_pods import (
     LogLine,
 )
 from decube.kube.usage.history import creation_time_s, workload_of
+from decube.model.labels import LOG_SECRET_LABEL
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
-    from decube.containers.types import ContainerInstance, Sandbox
+    from decube.cri.types import ContainerInstance, Sandbox
     from decube.kit.clock import Clock
     from decube.kube.api import Pod
 
@@ -56,10 +57,14 @@ class LastLogRecorder:
         failure: str,
         sandboxes: Sequence[Sandbox] = (),
     ) -> None:
-        """Report a pod, unless it has no output.
+        """Report a pod, unless it has no output, or its log is only for the readers of a Secret.
 
         Servers compare its age with its namespace's. An orphan has only that of its `sandboxes`.
         """
+        if LOG_SECRET_LABEL in labels_of(pod) or any(
+            LOG_SECRET_LABEL in sandbox.labels for sandbox in sandboxes
+        ):
+            return
         directory = pod_log_directory(pod, self._log_root)
         names = [container["name"] for container in pod["spec"]["containers"]]
         ordered = sorted(instances, key=lambda instance: _relevance(instance, names, failure))

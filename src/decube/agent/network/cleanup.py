@@ -13,6 +13,7 @@ from decube.agent.network.firewall.controller import remove_firewall_rules
 from decube.agent.network.host_port_table import remove_host_port_rules
 from decube.agent.network.pod_network import plan_api_and_dns_ips_on_loopback
 from decube.agent.network.reconciler import apply_network_changes, read_host_network_state
+from decube.agent.network.silence import resets
 from decube.agent.service_proxy.nft import delete_ipv4_and_ipv6_tables, is_nft_installed
 from decube.kit.errors import Unavailable
 
@@ -33,6 +34,7 @@ async def remove_pod_network_from_host(cni_directory: Path, networks: ClusterNet
     if is_nft_installed():
         await delete_ipv4_and_ipv6_tables(policy_table.TABLE_NAME)
         await delete_ipv4_and_ipv6_tables(masquerade.TABLE_NAME)
+        await delete_ipv4_and_ipv6_tables(resets.TABLE_NAME)
         await remove_host_port_rules()
     await remove_firewall_rules()
     if errors:

@@ -17,9 +17,10 @@ from decube.agent.cluster_networks import NETWORKS_FILE
 from decube.agent.network.cni_config import CniPaths, find_third_party_config, list_cni_configs
 from decube.agent.options import CniChoice
 from decube.agent.volumes.pod_directories import list_pod_directories
-from decube.containers.containerd_paths import MACHINE_PATHS, OWN_PATHS
+from decube.cri.containerd_paths import MACHINE_PATHS, OWN_PATHS
 from decube.kit.errors import Internal, system_reason
 from decube.kit.files import replace_file
+from decube.kit.presence import path_exists
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -38,7 +39,7 @@ def read_cni_choice(paths: CniPaths) -> CniChoice:
             if choice == saved:
                 return choice  # type: ignore[no-any-return]
     with suppress(OSError):
-        is_node = (data / NETWORKS_FILE).exists() or any(list_pod_directories(data))
+        is_node = path_exists(data / NETWORKS_FILE) or any(list_pod_directories(data))
         if is_node and find_third_party_config(paths.config_directory):
             return "external"
         # Plugins write to the usual directory, also if the runtime is DeCube's own containerd.
@@ -87,7 +88,7 @@ def copy_third_party_configs(target: Path, source: Path = MACHINE_PATHS.cni) -> 
     contents = {file.name: file.read_bytes() for file in list_cni_configs(source)}
     target.mkdir(parents=True, exist_ok=True)
     for name, content in contents.items():
-        if not (target / name).exists() or (target / name).read_bytes() != content:
+        if not path_exists(target / name) or (target / name).read_bytes() != content:
             replace_file(target / name, content, mode=0o600)
     for copy in list_cni_configs(target):
         if copy.name not in contents:

@@ -82,7 +82,7 @@ def read_configured_pod_cidrs(paths: CniPaths) -> tuple[str, ...]:
     try:
         ranges = json.loads(paths.config_file.read_bytes())["plugins"][0]["ipam"]["ranges"]
         return tuple(str(ip_network(range_set[0]["subnet"])) for range_set in ranges)
-    except (OSError, ValueError, LookupError, TypeError):
+    except OSError, ValueError, LookupError, TypeError:
         return ()
 
 
@@ -90,7 +90,7 @@ def is_configured_without_mtu(paths: CniPaths) -> bool:
     """Return whether the agent's configuration sets no MTU, like that of older releases."""
     try:
         return "mtu" not in json.loads(paths.config_file.read_bytes())["plugins"][0]
-    except (OSError, ValueError, LookupError, TypeError):
+    except OSError, ValueError, LookupError, TypeError:
         return False
 
 
@@ -131,5 +131,5 @@ def _is_multus_delegating_to_own_cni_config(file: Path) -> bool:
         if network := plugin.get("clusterNetwork"):
             return network.rpartition("/")[2] in (CNI_CONFIG_FILE, _NETWORK_NAME)
         return bool(plugin["delegates"][0]["name"] == _NETWORK_NAME)
-    except (OSError, ValueError, LookupError, TypeError, AttributeError):
+    except OSError, ValueError, LookupError, TypeError, AttributeError:
         return False

@@ -24,7 +24,7 @@ from decube.agent.node_state.problems import (
     NodeProblemType,
 )
 from decube.client.kubernetes.informer import Informer
-from decube.containers.containerd_paths import OWN_PATHS
+from decube.cri.containerd_paths import OWN_PATHS
 from decube.kit.errors import system_reason
 from decube.kube.kinds import NETWORK_POLICIES
 from decube.kube.metadata import labels_of, name_of, namespace_of

@@ -17,8 +17,9 @@ from decube.kit.errors import Unavailable
 from decube.kit.tasks import wait_for_any
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Mapping
 
+    from decube.agent.network.paths.peers import PeerNode
     from decube.agent.network.pod_cidrs import PodCidrTracker
     from decube.agent.network.reconciler import HostNetworkReconciler
     from decube.agent.node_addresses import NodeAddressTracker
@@ -48,6 +49,7 @@ class RouteAndFirewallManager:
         self._pod_cidrs = pod_cidrs
         self._networks = networks
         self._opens_firewall = options.opens_firewall
+        self._peers_changed = asyncio.Event()
         self._membership = PeerNodeTracker(
             api, options.name, self._update_routes_and_firewall, problems, clock
         )
@@ -62,6 +64,20 @@ class RouteAndFirewallManager:
             has_default_mtu=is_configured_without_mtu(CniPaths(options.cni, options.data)),
         )
         self._update_routes_and_firewall()
+
+    @property
+    def peers(self) -> Mapping[str, PeerNode]:
+        """The other nodes, by name. A change replaces the mapping."""
+        return self._membership.peers
+
+    async def wait_for_peers_change(self, previous: Mapping[str, PeerNode]) -> None:
+        """Wait until the other nodes differ from `previous`."""
+        while self.peers == previous:
+            await self._peers_changed.wait()
+
+    def has_ready_peers(self) -> bool:
+        """Return whether another node is known to be ready."""
+        return any(peer.is_ready for peer in self._membership.peers.values())
 
     def background_tasks(self) -> dict[NodeProblemType, Callable[[], Awaitable[None]]]:
         """Return the background tasks, each keyed by the Node condition that reports its crash."""
@@ -91,6 +107,8 @@ class RouteAndFirewallManager:
         await asyncio.Event().wait()
 
     def _update_routes_and_firewall(self) -> None:
+        self._peers_changed.set()
+        self._peers_changed.clear()
         mode, peers = self._membership.mode, self._membership.peers
         own = self._addresses.own_addresses
         is_translated = own != self._addresses.addresses

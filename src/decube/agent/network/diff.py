@@ -6,7 +6,7 @@ It deletes only what the desired state owns, and whatever takes precedence over 
 from __future__ import annotations
 
 from ipaddress import ip_interface
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from msgspec.structs import replace
 
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
         Route,
     )
 
-EntryT = TypeVar("EntryT", Address, Neighbour, FdbEntry)
 _IPV6_DEFAULT_METRIC: Final = 1024
 
 
@@ -105,7 +104,7 @@ def _is_link_up_to_date(link: Link, current: Link) -> bool:
     )
 
 
-def _plan_address_or_neighbour_changes(
+def _plan_address_or_neighbour_changes[EntryT: (Address, Neighbour, FdbEntry)](
     desired: Sequence[EntryT],
     observed: Sequence[EntryT],
     owned_links: Collection[str],

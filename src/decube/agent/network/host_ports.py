@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from decube.agent.network.host_port_table import HostPortMapping
     from decube.agent.network.reconciler import HostNetworkReconciler
     from decube.agent.node_state.problems import NodeProblemTracker
-    from decube.containers.client import ContainerRuntime
+    from decube.cri.client import ContainerRuntime
     from decube.kit.clock import Clock
     from decube.kube.api import Pod
     from decube.model.cluster_networks import ClusterNetworks

@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from decube.agent.service_proxy.service_events import RecordWarning
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.informer import SharedInformer
-    from decube.containers.client import ContainerRuntime
+    from decube.cri.client import ContainerRuntime
     from decube.kit.clock import Clock
     from decube.kube.api import Node
     from decube.model.cluster_networks import ClusterNetworks
@@ -90,7 +90,7 @@ class NetworkManager:
                 observed, pod_cidrs.cidrs, addresses.own_addresses
             )
         )
-        self._routes = RouteAndFirewallManager(
+        self.routes = RouteAndFirewallManager(
             api,
             options,
             networks,
@@ -100,6 +100,10 @@ class NetworkManager:
             addresses=addresses,
             pod_cidrs=pod_cidrs,
         )
+
+    def has_ready_peers(self) -> bool:
+        """Return whether another node is known to be ready."""
+        return self.routes.has_ready_peers()
 
     async def run(  # noqa: PLR0913 - what its components need
         self,
@@ -149,7 +153,7 @@ class NetworkManager:
             components[NodeProblemType(NETWORK_DEGRADED, "ModulesCrashed")] = (
                 self._keep_br_netfilter_loaded
             )
-            components |= self._routes.background_tasks()
+            components |= self.routes.background_tasks()
             components[NodeProblemType(POLICY_DEGRADED, "PoliciesCrashed")] = policies.run
         async with asyncio.TaskGroup() as tasks:
             for crash, run in components.items():
@@ -212,7 +216,7 @@ class NetworkManager:
             self._pod_cidrs.cidrs
         )
         cni = CniPaths(self._options.cni, self._options.data)
-        mtu = self._routes.paths.pod_mtu(observed)
+        mtu = self.routes.paths.pod_mtu(observed)
         config = pod_network.PodNetworkConfig(self._pod_cidrs.cidrs, self._networks, cni, mtu)
         return pod_network.plan_pod_bridge(config, observed)
 

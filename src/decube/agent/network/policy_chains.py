@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.errors import Invalid
 from decube.kit.net.ip_families import IPV4, first_of_family
+from decube.kube.networks import ISOLATED_LABEL
 from decube.kube.policies.rules import NftablesAllowRule, build_nftables_allow_rules
+from decube.kube.teams.fallback import is_fallback
 from decube.model.selector import read_selector
 
 if TYPE_CHECKING:
@@ -19,6 +21,9 @@ if TYPE_CHECKING:
     from decube.model.selector import Selector
 
 _VERDICT_MAPS: Final = {"Egress": "leaving", "Ingress": "arriving"}
+TO_NODE: Final = "to_node"
+"""The verdict map of the pods that may not reach their own node, which no policy can forbid."""
+_ONLY_DNS: Final = ("tcp dport 53", "udp dport 53")
 
 
 class PodLabelsAndIps(NamedTuple):
@@ -38,6 +43,7 @@ class ParsedNetworkPolicy(NamedTuple):
     """By IP family and direction."""
     error: str = ""
     """Set if the rules are malformed. The policy then denies everything."""
+    is_fallback: bool = False
 
 
 class NetworkPolicyChain(NamedTuple):
@@ -74,7 +80,7 @@ def parse_network_policy(
     except (LookupError, TypeError, AttributeError, ValueError) as error:
         reason = f"malformed: {error!r}"
         return ParsedNetworkPolicy(namespace, selector, dict.fromkeys(keys, ()), reason)
-    return ParsedNetworkPolicy(namespace, selector, rules)
+    return ParsedNetworkPolicy(namespace, selector, rules, is_fallback=is_fallback(policy))
 
 
 def plan_chains_for_isolated_pods(
@@ -82,19 +88,27 @@ def plan_chains_for_isolated_pods(
     policies: Collection[ParsedNetworkPolicy],
     family: IpFamily = IPV4,
 ) -> PodChains:
-    """Return the nftables chains for all pods that at least one NetworkPolicy selects."""
-    chains: PodChains = {name: {} for name in _VERDICT_MAPS.values()}
+    """Return the nftables chains for all pods that at least one NetworkPolicy selects.
+
+    A pod with `ISOLATED_LABEL` has them in any case, since it may arrive before its policies.
+    """
+    chains: PodChains = {name: {} for name in (*_VERDICT_MAPS.values(), TO_NODE)}
     for pod in pods:
         if not (ip := first_of_family(pod.ips, family)):
             continue
         selecting = [
-            policy.rules
+            policy
             for policy in policies
             if policy.namespace == pod.namespace and policy.selector.matches(pod.labels)
         ]
+        if is_isolated := ISOLATED_LABEL in pod.labels:
+            chains[TO_NODE][ip] = NetworkPolicyChain("only_dns", _ONLY_DNS, frozenset())
         for direction, name in _VERDICT_MAPS.items():
             key = family, direction
-            if rule_lists := [rules[key] for rules in selecting if key in rules]:
+            restricting = [policy for policy in selecting if key in policy.rules]
+            ordinary = [policy for policy in restricting if not policy.is_fallback]
+            rule_lists = [policy.rules[key] for policy in ordinary or restricting]
+            if rule_lists or is_isolated:
                 chains[name][ip] = _build_pod_chain(
                     [rule for rules in rule_lists for rule in rules]
                 )

@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from decube.agent.network.policy_chains import ParsedNetworkPolicy, PodChains
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.kubeconfig import ClientConfig
-    from decube.containers.client import ContainerRuntime
+    from decube.cri.client import ContainerRuntime
     from decube.kit.clock import Clock
     from decube.kit.net.ip_families import IpFamily
     from decube.kube.api import Pod

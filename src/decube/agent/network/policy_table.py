@@ -4,7 +4,8 @@ The verdict maps `leaving` (egress) and `arriving` (ingress) send each isolated 
 A chain is named by a hash of its rules, so pods with the same policies share it, and it never
 changes. The IPs of peer pods are in sets, so a changed peer updates one element.
 
-Established connections continue. Connections of the host itself are not filtered.
+Established connections continue. Connections of the host itself are not filtered, and those to it
+only for the pods in the map `to_node`.
 
 Policy rules only accept. So a rule that `nft` rejects can be skipped safely: its connections are
 dropped, and all other rules keep working.
@@ -17,6 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.agent.network.cni_config import BRIDGE
+from decube.agent.network.policy_chains import TO_NODE
 from decube.agent.service_proxy.nft import bisect_rules_rejected_by_nft, commit_transaction
 from decube.kit.errors import Unavailable
 from decube.kit.net.ip_families import IPV4, IPV6
@@ -242,12 +244,14 @@ def _nft_empty_table_script(family: IpFamily) -> str:
     """Return the `nft` script that recreates the NetworkPolicy table without any per-pod rules."""
     ip, address = NFTABLES_SYNTAX[family].ip, NFTABLES_SYNTAX[family].address_type
     link_local_rules = _LINK_LOCAL_RULES if family == IPV6 else ""
+    neighbours = "    icmpv6 type 135-136 accept\n" if family == IPV6 else ""
     common_rules = f"""{link_local_rules}\
     ct state established,related accept
     {ip} saddr . {ip} daddr @themselves accept"""
     return f"""{nft_delete_table_script(family, TABLE_NAME)}table {ip} {TABLE_NAME} {{
   map leaving {{ type {address} : verdict; }}
   map arriving {{ type {address} : verdict; }}
+  map {TO_NODE} {{ type {address} : verdict; }}
   set themselves {{ type {address} . {address}; }}
   chain from_pods {{
     type filter hook forward priority filter;
@@ -258,6 +262,11 @@ def _nft_empty_table_script(family: IpFamily) -> str:
     type filter hook forward priority filter + 1;
 {common_rules}
     {ip} daddr vmap @arriving
+  }}
+  chain to_host {{
+    type filter hook input priority filter;
+    ct state established,related accept
+{neighbours}    {ip} saddr vmap @{TO_NODE}
   }}
 }}
 """

@@ -213,7 +213,7 @@ class ReservedAddressTracker:
             fields = msgspec.convert(response, ReservedAddressFields)
         except Unavailable:
             raise
-        except (DecubeError, msgspec.ValidationError):
+        except DecubeError, msgspec.ValidationError:
             return  # The server predates the set. Services must not wait for it.
         self._version, has_changed = response["version"], fields != self._of_cluster
         self._of_cluster = fields
@@ -259,5 +259,5 @@ def _read_configured_ssh_ports() -> list[int]:
 def _read_saved_set(file: Path) -> ReservedAddressFields | None:
     try:
         return msgspec.json.decode(file.read_bytes(), type=ReservedAddressFields)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return None

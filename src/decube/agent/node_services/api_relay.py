@@ -53,5 +53,6 @@ async def _connect_to_any_api_server(servers: FailoverList) -> Streams:
             continue
         enable_keepalive(streams[1].get_extra_info("socket"))
         servers.prefer(server)
+        servers.add_relayed_connection(streams[1], server)
         return streams
     raise ConnectionRefusedError("no API server accepts a connection")

@@ -72,6 +72,7 @@ class DnsAndApiProxyManager:
     async def serve_dns(self, informers: ServiceAndEndpointInformers) -> None:
         """Serve DNS until cancelled."""
         from decube.agent.dns.server import ClusterDnsServer  # noqa: PLC0415
+        from decube.agent.service_proxy.nft import is_nft_installed  # noqa: PLC0415
 
         await ClusterDnsServer(
             informers,
@@ -83,6 +84,8 @@ class DnsAndApiProxyManager:
             domain=self._networks.cluster_domain,
             zone_file=self._directory / ZONE_FILE,
             bind=self._get_or_bind_listening_socket,
+            # A third-party CNI plugin can translate cluster IPs before the proxy sees them.
+            has_all_ports=is_nft_installed() and self._problems.owns_network,
         ).run()
 
     async def serve_api_proxy(self) -> None:
@@ -214,7 +217,8 @@ class DnsAndApiProxyManager:
         if inherited.family == socket.AF_UNIX:
             self._control = inherited
         elif (address := inherited.getsockname()[:2]) in service_addresses:
-            self._sockets[inherited.type, *address] = inherited
+            host, port = address
+            self._sockets[inherited.type, host, port] = inherited
         else:
             inherited.close()
 

@@ -13,11 +13,12 @@ import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kube.conditions import is_condition_true
-from decube.kube.metadata import labels_of, name_of
+from decube.kube.docker.pods import NAMESPACED_SYSCTLS, is_namespaced_sysctl
+from decube.kube.metadata import annotations_of, labels_of, name_of
 from decube.kube.networks import host_ips_overlap
 from decube.kube.node_affinity import RequiredNodeAffinityMatcher
 from decube.kube.nodes import LABEL_OS
-from decube.kube.pods import has_critical_priority, host_ports_of
+from decube.kube.pods import REJECTION_PREFIX, has_critical_priority, host_ports_of
 from decube.kube.resource_lists import (
     POD_COUNT,
     parse_resources,
@@ -58,7 +59,7 @@ class PodRejection(NamedTuple):
         return pod.get("status", {}) | {
             "phase": "Failed",
             "reason": self.reason,
-            "message": f"Pod was rejected: {self.message}",
+            "message": REJECTION_PREFIX + self.message,
             "observedGeneration": pod["metadata"].get("generation", 0),
         }
 
@@ -151,6 +152,8 @@ def _check_sysctls_allowed(pod: Pod, allowed_unsafe_sysctls: Iterable[str]) -> P
     patterns = list(map(normalize_sysctl, allowed_unsafe_sysctls))
     for sysctl in pod["spec"].get("securityContext", {}).get("sysctls", ()):
         name = normalize_sysctl(sysctl["name"])
+        if NAMESPACED_SYSCTLS in annotations_of(pod) and is_namespaced_sysctl(name):
+            continue
         if name not in SAFE_SYSCTLS_SINCE and not any(
             name.startswith(pattern[:-1]) if pattern.endswith("*") else name == pattern
             for pattern in patterns

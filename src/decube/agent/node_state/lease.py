@@ -7,12 +7,13 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import AlreadyExists, Conflict, DecubeError, Exhausted, Unavailable
 from decube.kube.kinds import LEASES
-from decube.kube.metadata import name_of
+from decube.kube.lost_nodes.verdict import SILENT_PEERS_ANNOTATION
+from decube.kube.metadata import annotations_of, name_of
 from decube.kube.namespaces import NODE_LEASE_NAMESPACE
 from decube.model.timestamps import rfc3339_micro
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
     from datetime import datetime
 
     from decube.client.kubernetes.client import KubernetesClient
@@ -66,6 +67,8 @@ class NodeLeaseRenewer:
     """
 
     def __init__(self, api: KubernetesClient, node: str) -> None:
+        self.silent_peers: Collection[str] = ()
+        """Reported with each renewal, which also removes the report of an earlier process."""
         self._api = api
         self._node = node
         self._lease: Lease | None = None
@@ -81,6 +84,11 @@ class NodeLeaseRenewer:
     async def _renew(self, lease: Lease, now: datetime, owners: Sequence[OwnerReference]) -> None:
         if owners:
             lease["metadata"]["ownerReferences"] = list(owners)
+        if self.silent_peers:
+            names = ",".join(sorted(self.silent_peers))
+            lease["metadata"].setdefault("annotations", {})[SILENT_PEERS_ANNOTATION] = names
+        else:
+            annotations_of(lease).pop(SILENT_PEERS_ANNOTATION, None)
         try:
             self._lease = await renew_lease(self._api, lease, now)
         except DecubeError as error:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from decube.client.kubernetes.informer import Informer, SharedInformer
 from decube.kube.kinds import ENDPOINT_SLICES, SERVICES
@@ -16,8 +16,6 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.kube.api import EndpointSlice
-
-ObjectT = TypeVar("ObjectT", bound="KubernetesObject")
 
 
 class ServiceAndEndpointInformers:
@@ -60,7 +58,7 @@ class EndpointSliceIndex:
         return affected
 
 
-def _drop_managed_fields(item: ObjectT) -> ObjectT:
+def _drop_managed_fields[ObjectT: "KubernetesObject"](item: ObjectT) -> ObjectT:
     """Drop `managedFields`, which only writers need and which is often the largest field."""
     item["metadata"].pop("managedFields", None)
     return item

@@ -4,8 +4,7 @@ The stream has a fixed set of watches, so a further one opens a new stream. The 
 by their digests, as after a restart of the server. An object is removed only by a `DELETE`, or once
 the whole content of its bucket has arrived.
 
-An informer whose watch the server does not carry, such as one of an earlier release, lists and
-watches on its own.
+An informer whose watch the server does not carry lists and watches on its own.
 """
 
 from __future__ import annotations
@@ -150,9 +149,7 @@ class WatchStream:
             if response.status in _RETRIED_STATUSES:
                 raise error_from_response(response.status, response.body)
             if response.status != HTTPStatus.OK:
-                # An earlier release, or an error that each informer has to see for itself.
-                if response.status == HTTPStatus.NOT_FOUND:
-                    self._spread_s = 0.0  # After a rollback: that server reads no gzip.
+                # Another API server, or an error that each informer has to see for itself.
                 for watch in watches:
                     watch.end()
                 return

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.agent.runtime.state import PodRuntimeState
-    from decube.containers.types import Resources
+    from decube.cri.types import Resources
     from decube.kube.api import Pod
 
 _FILE: Final = "allocation.json"
@@ -136,7 +136,7 @@ class AllocationCheckpointFile:
         try:
             self._content = self._path.read_bytes()
             return msgspec.json.decode(self._content, type=PodResourceAllocation)
-        except (OSError, msgspec.DecodeError):
+        except OSError, msgspec.DecodeError:
             return PodResourceAllocation(resources_by_container(pod))
 
     def write(self, allocation: PodResourceAllocation) -> None:

@@ -9,7 +9,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from decube.agent.events import NodeEventRecorder
+from decube.agent.fencing.activation import NodeFences
+from decube.agent.fencing.volume_fences import VolumeFences
 from decube.agent.metrics import KubeletMetrics
 from decube.agent.monitoring.last_logs import LastLogRecorder
 from decube.agent.node_state.pod_status import force_delete_terminated_pod, patch_pod_status
@@ -23,14 +24,19 @@ from decube.agent.runtime.handlers import LifecycleHookRunner
 from decube.agent.runtime.images import ImageManager
 from decube.agent.runtime.isolation import PodCgroupAndUsernsManager
 from decube.agent.runtime.logs import pod_log_directory
+from decube.agent.runtime.prefetch import ImagePrefetcher
+from decube.agent.runtime.private_images import PrivateImages
 from decube.agent.runtime.prober import Prober
 from decube.agent.runtime.state import PodRuntimeState, WaitingReason
+from decube.agent.unnamed_volumes.tracker import UnnamedVolumeTracker
 from decube.agent.volumes.manager import VolumeManager
 from decube.agent.volumes.termination_messages import (
     termination_message_from_file,
     termination_message_from_log,
 )
 from decube.kit.errors import Conflict, DecubeError, Internal, NotFound
+from decube.kit.net.ip_families import IPV4, first_of_family
+from decube.kube.docker.compose_networks import has_names
 from decube.kube.kinds import PODS
 from decube.kube.metadata import key_of, name_of, uid_of
 
@@ -40,6 +46,8 @@ if TYPE_CHECKING:
 
     from decube.agent.csi.mounter import CsiMounter
     from decube.agent.devices.activation import NodeDevices
+    from decube.agent.events import NodeEventRecorder
+    from decube.agent.fencing.needs import FenceNeeds
     from decube.agent.image_sources import ImageRegistryAndArchiveManager
     from decube.agent.network.host_ports import HostPortController
     from decube.agent.network.pod_cidrs import PodCidrTracker
@@ -50,8 +58,8 @@ if TYPE_CHECKING:
     from decube.agent.runtime.cri_config import NodeConfig
     from decube.agent.volumes.local import LocalPathVolumeManager
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.containers.client import ContainerRuntime
-    from decube.containers.types import ContainerInstance
+    from decube.cri.client import ContainerRuntime
+    from decube.cri.types import ContainerInstance
     from decube.kit.clock import Clock
     from decube.kube.api import Pod, PodStatus
 
@@ -71,6 +79,7 @@ class PodWorkerDependencies:
         runtime: ContainerRuntime,
         clock: Clock,
         *,
+        events: NodeEventRecorder,
         references: PodReferencedObjectReader,
         policies: NetworkPolicyController | None,
         host_ports: HostPortController,
@@ -83,6 +92,7 @@ class PodWorkerDependencies:
         csi: CsiMounter,
         devices: NodeDevices,
         local: LocalPathVolumeManager,
+        fence_needs: FenceNeeds,
         image_sources: ImageRegistryAndArchiveManager,
     ) -> None:
         self.name = name
@@ -91,7 +101,10 @@ class PodWorkerDependencies:
         self.config = config
         self.runtime = runtime
         self.wake_worker: Callable[[str], None] = lambda _: None
-        self.events = NodeEventRecorder(api, clock, name)
+        self.require_unheld_volumes: Callable[[Pod], None] = lambda _: None
+        """Raises `DecubeError` while a volume of a pod fills the disk."""
+        self.events = events
+        self.trash = local.trash
         self.metrics = KubeletMetrics(clock)
         self.references = references
         self.static_pods = static_pods
@@ -99,6 +112,8 @@ class PodWorkerDependencies:
         self.host_ports = host_ports
         self.devices = devices
         self.images = ImageManager(runtime, image_sources, self.references, self.events, clock)
+        self.images.private = PrivateImages(directory / "private-images.json")
+        self.prefetcher = ImagePrefetcher(runtime, self.images, self.images.private)
         self.volumes = VolumeManager(
             directory,
             self.references,
@@ -111,14 +126,17 @@ class PodWorkerDependencies:
             node_name=name,
             cluster_domain=config.networks.cluster_domain,
         )
+        self.fences = NodeFences(fence_needs, VolumeFences(self.volumes, local))
+        self.unnamed_volumes = UnnamedVolumeTracker(self, api, local, directory)
         self.isolation = PodCgroupAndUsernsManager(runtime, directory / "pods")
         self.prober = Prober(runtime, self.events, self._wake_pod_worker, clock)
+        self.pauses = self.prober.pauses
         self.last_logs = LastLogRecorder(name, directory, config.log_root, clock)
         self.hooks = LifecycleHookRunner(runtime, self.events)
         self.waiting_reasons: dict[str, dict[str, WaitingReason]] = {}
         """Why containers are waiting, by pod uid and container name."""
         self._api = api
-        self.clock = clock
+        self.clock: Clock = clock
         # The status of an exited instance never changes, so it is cached.
         self._exited: dict[str, ContainerInstance] = {}
 
@@ -209,6 +227,21 @@ class PodWorkerDependencies:
                 uid, can_wait=uid not in self.static_pods.pods
             )
 
+    async def provide_docker_resolver(self, pod: Pod, sandbox_id: str) -> None:
+        """Give a pod of a Compose file Docker's DNS address. Most run without, so it only warns."""
+        if not has_names(pod) or pod["spec"].get("hostNetwork"):
+            return
+        from decube.agent.runtime.docker_resolver import redirect_docker_resolver  # noqa: PLC0415
+
+        pod_ip = first_of_family([entry["ip"] for entry in pod["status"]["podIPs"]], IPV4)
+        dns_ip = first_of_family(self.config.cluster_dns, IPV4)
+        try:
+            if pod_ip and dns_ip and (pid := await self.runtime.sandbox_pid(sandbox_id)):
+                await redirect_docker_resolver(pid, pod_ip, dns_ip)
+        except DecubeError as error:
+            message = f"nothing answers at Docker's DNS address 127.0.0.11: {error.message}"
+            self.events.record_pod_event(pod, "NoDockerResolver", message, is_warning=True)
+
     async def patch_pod_status(self, pod: Pod, status: PodStatus, *, is_forced: bool = True) -> Pod:
         """Patch a pod's status and return the updated pod. `NotFound` and `Conflict` are ignored.
 
@@ -222,7 +255,7 @@ class PodWorkerDependencies:
         preconditions = ("uid", "resourceVersion") if has_version and not is_forced else ("uid",)
         try:
             written = await patch_pod_status(self._api, api_pod, status, preconditions)
-        except (NotFound, Conflict):
+        except NotFound, Conflict:
             return {**pod, "status": status}
         return written if api_pod is pod else {**pod, "status": written["status"]}
 
@@ -262,6 +295,7 @@ class PodWorkerDependencies:
         self.host_ports.untrack_pod(uid)
         self.waiting_reasons.pop(uid, None)
         self.images.remove_pod(uid)
+        self.unnamed_volumes.remove_pod(uid)
         if self._policies is not None:
             self._policies.untrack_pod(uid)
         shutil.rmtree(pod_log_directory(pod, self.config.log_root), ignore_errors=True)

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from decube.agent.pods.context import PodWorkerDependencies
     from decube.agent.pods.termination import PodKillRequest
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.containers.types import ContainerInstance, Sandbox
+    from decube.cri.types import ContainerInstance, Sandbox
     from decube.kube.api import Node, Pod
 
 _POLL_INTERVAL_S: Final = 1.0

@@ -19,7 +19,7 @@ import msgspec
 from decube.agent.node_state.resize import PodResizeState, pod_status_with_resize_state
 from decube.agent.pods.allocation import AllocationCheckpointFile
 from decube.agent.runtime.resources import container_cgroup_resources, pod_cgroup_resources
-from decube.containers.cgroups import PodCgroup
+from decube.cri.cgroups import PodCgroup
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError, Unavailable
 from decube.kube.metadata import uid_of
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from decube.agent.pods.allocation import InProgressResize
     from decube.agent.pods.context import PodWorkerDependencies
     from decube.agent.runtime.state import PodRuntimeState
-    from decube.containers.types import Resources
+    from decube.cri.types import Resources
     from decube.kube.api import Container, Pod, PodStatus
 
 _ERROR_BACKOFF: Final = BackoffPolicy(initial_s=0.5, max_s=15.0)

@@ -7,7 +7,6 @@ own uid and carries the status. If it is deleted, the agent creates it again.
 
 from __future__ import annotations
 
-from codecs import BOM_UTF8
 from contextlib import suppress
 from hashlib import sha256
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
@@ -16,7 +15,8 @@ import structlog
 
 from decube.agent.node_state.pod_status import force_delete_terminated_pod
 from decube.kit.errors import AlreadyExists, Conflict, Invalid, NotFound
-from decube.kit.text import decode
+from decube.kit.presence import file_exists, path_exists
+from decube.kit.text import BYTE_ORDER_MARK, decode, encoding_of
 from decube.kube.kinds import NODES, PODS
 from decube.kube.metadata import (
     Object,
@@ -169,10 +169,10 @@ class StaticPodManifestReader:
 
     def _list_manifest_files(self) -> list[Path]:
         """Return the manifests, without the hidden files of editors. Raises `OSError`."""
-        if not self._directory.exists():
+        if not path_exists(self._directory):
             return []
         visible = (path for path in self._directory.iterdir() if not path.name.startswith("."))
-        return sorted(path for path in visible if path.is_file())
+        return sorted(path for path in visible if file_exists(path))
 
     def _parse_manifest_if_changed(self, path: Path) -> _CachedStaticPodManifest:
         """Parse a manifest unless it is unchanged. Raises `OSError`."""
@@ -192,9 +192,9 @@ class StaticPodManifestReader:
 
 def _read_with_unix_newlines(path: Path) -> str:
     """Read a static pod manifest, converting its line endings to LF."""
-    # The static pod's uid is the hash of the result.
+    # The static pod's uid is the hash of the result, so without the mark it would be replaced.
     data = path.read_bytes()
-    bom = "\ufeff" if data.startswith(BOM_UTF8) else ""
+    bom = BYTE_ORDER_MARK if encoding_of(data) == "utf-8-sig" else ""
     return bom + decode(data).replace("\r\n", "\n").replace("\r", "\n")
 
 
@@ -208,7 +208,7 @@ def _parse_static_pod_manifest(content: str, node: str, now: datetime) -> Pod:
     from decube.kube.errors import StatusError  # noqa: PLC0415
 
     uid = sha256(f"{node}\n{content}".encode()).hexdigest()[:_UID_LENGTH]
-    content = content.removeprefix("\ufeff")
+    content = content.removeprefix(BYTE_ORDER_MARK)
     try:
         return _build_static_pod(_parse_single_yaml_object(content), uid, node, now)
     except (YamlError, StatusError, Invalid) as error:

@@ -187,6 +187,7 @@ class PodStatusManager:
         )
         status = generate_pod_status(pod, state, inputs, node.clock.now())
         node.devices.add_health_to_status(pod, status)
+        node.unnamed_volumes.add_conditions(pod, status)
         return self._resizer.add_resize_info_to_status(pod, status)
 
     async def _patch_status_if_changed(self, status: PodStatus, *, is_forced: bool) -> None:

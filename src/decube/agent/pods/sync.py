@@ -7,6 +7,11 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from decube.agent.pods.in_place_restarts import (
+    empty_memory,
+    restore_files,
+    writable_memory_volumes,
+)
 from decube.agent.pods.sandbox_backoff import SandboxBackoff
 from decube.agent.pods.termination import pod_with_sandbox_ips_if_known, stop_container
 from decube.agent.references import CACHE_REFRESH_S_MAX, PodConfigError
@@ -34,13 +39,15 @@ from decube.agent.runtime.state import (
     WaitingReason,
     next_container_restart_count,
 )
+from decube.agent.runtime.ulimits import set_ulimits
 from decube.agent.volumes.manager import ContainerMountContext
 from decube.agent.volumes.sources import uses_image_volume_or_recursive_read_only, volumes_in_use
-from decube.containers.cgroups import PodCgroup
-from decube.containers.features import RuntimeFeatures
-from decube.kit.errors import DecubeError, Internal, Unavailable
+from decube.cri.cgroups import PodCgroup
+from decube.cri.features import RuntimeFeatures
+from decube.kit.errors import DecubeError, Internal, Unavailable, Unimplemented
 from decube.kit.tasks import delay_cancellation
-from decube.kube.metadata import uid_of
+from decube.kube.docker.pods import may_complete, restarts_in_place, ulimits_of
+from decube.kube.metadata import namespace_of, uid_of
 from decube.kube.pods import (
     DEVICES_UNAVAILABLE,
     init_and_regular_containers,
@@ -54,10 +61,11 @@ if TYPE_CHECKING:
     from decube.agent.devices.types import ContainerDevices
     from decube.agent.pods.context import PodWorkerDependencies
     from decube.agent.pods.resize import PodResizer
-    from decube.containers.types import Sandbox, SandboxConfig
+    from decube.cri.types import Sandbox, SandboxConfig
     from decube.kube.api import Container, Pod, PodSpec
 
 _RETRY_AFTER_S: Final = 2.0
+_FENCE_RETRY_AFTER_S: Final = 0.5
 _CREATE_RETRY_AFTER_S: Final = 10.0
 """As the kubelet's: each failure can be a new Event, because its message has a new ID."""
 _START_S_MAX: Final = 10.0
@@ -171,8 +179,10 @@ class PodSyncer:
             self._sandbox_backoff.reset()
         self._raise_if_in_sandbox_backoff(pod)
         await self._set_up_volumes(pod)
+        first_name = pod["spec"]["containers"][0]["name"]
+        await self._wait_for_fences(pod, first_name, node.fences.require(pod))
         await self._set_up_devices(pod)
-        self._waiting_reasons.pop(pod["spec"]["containers"][0]["name"], None)
+        self._waiting_reasons.pop(first_name, None)
         domain = node.config.networks.cluster_domain
         for message in dns_limit_warnings(pod, node.config.cluster_dns, domain):
             node.events.record_pod_event(pod, "DNSConfigForming", message, is_warning=True)
@@ -189,6 +199,17 @@ class PodSyncer:
             message = f"Failed to create pod sandbox: {error.message}"
             node.events.record_pod_event(pod, "FailedCreatePodSandBox", message, is_warning=True)
             raise
+
+    async def _wait_for_fences(self, pod: Pod, name: str, step: Awaitable[None]) -> None:
+        """Run a step of the fences, which waits itself. Raises `ContainerStartError`."""
+        try:
+            await step
+        except DecubeError as error:
+            waiting = self._waiting_reasons.get(name)
+            if waiting is None or waiting.message != error.message:
+                self._node.events.record_pod_event(pod, "WaitingForFence", error.message)
+            after_s = _FENCE_RETRY_AFTER_S if isinstance(error, Unavailable) else _RETRY_AFTER_S
+            raise ContainerStartError(name, "ContainerCreating", error.message, after_s) from error
 
     def _raise_if_in_sandbox_backoff(self, pod: Pod) -> None:
         """Raise `ContainerStartError` if the pod must still wait before creating a new sandbox."""
@@ -222,6 +243,7 @@ class PodSyncer:
         name = pod["spec"]["containers"][0]["name"]
         self._raise_if_in_start_backoff(pod, name)
         try:
+            self._node.require_unheld_volumes(pod)
             await self._require_released_claims(pod)
             await self._node.volumes.set_up(pod)
         except DecubeError as error:
@@ -256,9 +278,13 @@ class PodSyncer:
         await asyncio.gather(
             node.images.ensure_image_exists(pod, container), node.apply_network_policies(pod)
         )
+        await node.provide_docker_resolver(pod, sandbox.id)
+        await self._wait_for_fences(pod, name, node.fences.enforce(pod, sandbox.id))
         try:
+            await node.unnamed_volumes.before_creation(pod, container)
             parent = await self._prepare_cgroup_and_sandbox_config(pod, sandbox.attempt)
             inputs = await self._resolve_env_and_mounts(pod, action, state)
+            await self._set_ulimits(pod, sandbox)
         except (PodConfigError, Internal) as error:
             raise self._record_and_return_start_error(
                 pod, name, "CreateContainerConfigError", error
@@ -275,13 +301,17 @@ class PodSyncer:
         (parent.log_directory / name).mkdir(parents=True, exist_ok=True)
         container_id = ""
         try:
-            with node.metrics.track_runtime_operation("create_container"):
-                container_id = await node.runtime.create_container(sandbox.id, parent, config)
-            node.events.record_pod_event(
-                pod, "Created", f"Container created: {name}", container=name
-            )
-            with node.metrics.track_runtime_operation("start_container"):
-                await delay_cancellation(node.runtime.start_container(container_id), _START_S_MAX)
+            async with node.pauses.starting_container(namespace_of(pod)):
+                with node.metrics.track_runtime_operation("create_container"):
+                    container_id = await node.runtime.create_container(sandbox.id, parent, config)
+                node.events.record_pod_event(
+                    pod, "Created", f"Container created: {name}", container=name
+                )
+                await self._prepare_restart_in_place(pod, action, sandbox, container_id)
+                await node.unnamed_volumes.before_start(pod, container, container_id)
+                with node.metrics.track_runtime_operation("start_container"):
+                    starting = node.runtime.start_container(container_id)
+                    await delay_cancellation(starting, _START_S_MAX)
         except DecubeError as error:
             if container_id:
                 with suppress(DecubeError):  # The next attempt removes them.
@@ -291,11 +321,40 @@ class PodSyncer:
         node.events.record_pod_event(pod, "Started", f"Container started: {name}", container=name)
         self._waiting_reasons.pop(name, None)
         if failure := await node.hooks.run_post_start_hook(pod, container, container_id):
+            if may_complete(pod):  # Its exit must not count as the end of its task.
+                self.interrupted_ids[name] = container_id
             await stop_container(node, pod, name, container_id, termination_grace_period_s(pod))
         if action.previous is not None:
             await self._remove_old_container_instances(pod, name, container_id)
         if failure:
             raise ContainerStartError(name, "PostStartHookError", failure, _RETRY_AFTER_S)
+
+    async def _prepare_restart_in_place(
+        self, pod: Pod, action: StartContainerAction, sandbox: Sandbox, new_id: str
+    ) -> None:
+        if action.previous is None or not restarts_in_place(pod):
+            return
+        node, container, name = self._node, action.container, action.container["name"]
+        try:
+            instances = (await node.read_pod_runtime_state(uid_of(pod))).containers
+            await restore_files(node.runtime, new_id, instances)
+        except Unimplemented as error:
+            message = f"The container restarts without its files: {error.message}"
+            node.events.record_pod_event(pod, "FilesLost", message, container=name, is_warning=True)
+        except DecubeError:
+            # Otherwise it would displace the instance that has the files.
+            await node.runtime.remove_container(new_id)
+            raise
+        if len(pod["spec"]["containers"]) == 1:  # Others would still use them.
+            names = writable_memory_volumes(pod, container)
+            volumes = [node.volumes.pod_volume_directory(pod, volume) for volume in names]
+            await empty_memory(node.runtime, new_id, sandbox.id, volumes)
+
+    async def _set_ulimits(self, pod: Pod, sandbox: Sandbox) -> None:
+        limits, node = ulimits_of(pod), self._node
+        if limits and not await set_ulimits(node.runtime, sandbox.id, limits):
+            message = "The pod's ulimits have no effect: they need containerd"
+            node.events.record_pod_event(pod, "UlimitsIgnored", message, is_warning=True)
 
     def _record_and_return_start_error(
         self, pod: Pod, name: str, reason: str, error: DecubeError
@@ -371,7 +430,7 @@ class PodSyncer:
                     service_links,
                     node.volumes.pod_volume_directory,
                 )
-        except (Unavailable, TimeoutError):
+        except Unavailable, TimeoutError:
             if name not in self._variables:
                 raise
         return service_links | self._variables[name]

@@ -141,12 +141,14 @@ class TerminatingPodSyncer:
 
     async def _clean_up_terminated_pod(self) -> None:
         node, worker, request = self._node, self._worker, self._worker.kill_request
+        node.fences.release(worker.pod)
         state = await worker.read_runtime_state()
         # A CSI driver may take long, or fail.
         await self._status.update_status_and_wait(state, is_forced=True)
         if request is not None and request.is_temporary and not worker.is_deleted:
             await node.volumes.unmount_volumes(worker.pod)
             return
+        await node.unnamed_volumes.after_end(worker.pod, state)
         await node.release_devices(worker.pod)
         await node.volumes.tear_down(worker.pod)
         self._status.set_final_runtime_state(state)

@@ -7,7 +7,7 @@ import math
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.agent.runtime.state import containers_in_termination_order
-from decube.containers.cgroups import PodCgroup
+from decube.cri.cgroups import PodCgroup
 from decube.kit.tasks import cancel_and_wait
 from decube.kube.conditions import (
     disruption_target_condition,

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -35,7 +36,9 @@ from decube.agent.runtime.status import crash_loop_backoff_reason, status_delay_
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError
 from decube.kit.tasks import is_being_cancelled, run_all, wait_at_most, wait_for_any
+from decube.kube.docker.pods import containers_to_restart
 from decube.kube.metadata import is_terminating, key_of, uid_of
+from decube.kube.placement.pods import is_prefetch
 from decube.kube.pods import host_ports_of, is_scheduled, is_team_pod, is_terminal
 
 if TYPE_CHECKING:
@@ -43,7 +46,7 @@ if TYPE_CHECKING:
 
     from decube.agent.node_state.admission import PodRejection
     from decube.agent.pods.context import PodWorkerDependencies
-    from decube.containers.types import ContainerInstance
+    from decube.cri.types import ContainerInstance
     from decube.kube.api import Pod
 
 _ERROR_BACKOFF: Final = BackoffPolicy(initial_s=0.5, max_s=30.0)
@@ -251,6 +254,7 @@ class PodWorker:
         state = state._replace(
             interrupted_ids=frozenset(self._syncer.interrupted_ids.values()),
             replaced_ids=frozenset(self._syncer.replaced_ids.values()),
+            requested_ids=containers_to_restart(self.pod),
         )
         await self._sync_host_ports(state)
         if self.is_static:
@@ -271,10 +275,18 @@ class PodWorker:
         state = await self.read_runtime_state()
         self._symlink_logs_of_new_containers(state)
         if self.is_stopping:
+            with suppress(DecubeError):  # It needs its network for the grace period.
+                await self._keep_fences(state)
             return await self._terminating.sync(state)
         self._terminating.reset()
         if not await self._admit_or_fail_pod(state):
             return _REJECTED_STATIC_POD_REQUEUE_S if self.is_static else None
+        if is_prefetch(self.pod) and not state.sandboxes and not self.is_static:
+            if not is_terminal(self.pod):
+                await self._status.update_status_and_wait(state)
+                status = await self._node.prefetcher.serve(self.pod, self._node.name)
+                self.pod = await self._node.patch_pod_status(self.pod, status)
+            return None
         if not self.is_static and is_non_restartable_pod_missing_sandbox(self.pod, state):
             self.kill(_LOST)
             return 0.0
@@ -282,6 +294,7 @@ class PodWorker:
             None if is_terminal(self.pod) else await self._resizer.sync(self.pod, state)
         )
         await self._adopt_running_pod(state)
+        await self._node.unnamed_volumes.observe(self.pod, state)
         after_s = await self._sync_admitted_pod(self._resizer.mark_containers_to_restart(state))
         return min((s for s in (after_s, resize_after_s) if s is not None), default=None)
 
@@ -309,6 +322,7 @@ class PodWorker:
                 return delay_s
             await self._status.update_status_and_wait(state)
             if is_terminal(self.pod):
+                node.fences.release(self.pod)
                 await node.release_devices(self.pod)
                 if not self.is_static:
                     await node.volumes.tear_down(self.pod)
@@ -399,6 +413,12 @@ class PodWorker:
         if ips := await self._status.determine_pod_ips(state):
             self._node.track_pod_for_network_policies(self.pod, tuple(ips))
         await self._node.volumes.adopt_running_pod(self.allocated_pod)
+        await self._keep_fences(state)
+
+    async def _keep_fences(self, state: PodRuntimeState) -> None:
+        if (sandbox := state.ready_sandbox) is not None and not self.is_gone:
+            ips = await self._status.determine_pod_ips(state)
+            await self._node.fences.adopt(self.pod, sandbox.id, ips)
 
     async def _execute_sync_plan(
         self, actions: Sequence[PodAction], state: PodRuntimeState

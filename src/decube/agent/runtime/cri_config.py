@@ -28,7 +28,7 @@ from decube.agent.runtime.state import (
     count_consecutive_container_exits,
     next_container_restart_count,
 )
-from decube.containers.types import ContainerConfig, PortMapping, SandboxConfig
+from decube.cri.types import ContainerConfig, PortMapping, SandboxConfig
 from decube.kube.metadata import name_of, namespace_of, uid_of
 from decube.kube.pods import host_ports_of, termination_grace_period_s
 from decube.kube.restart_policies import RESTART_ACTIONS
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
     from pathlib import Path
 
-    from decube.containers.types import ContainerInstance, Mount
+    from decube.cri.types import ContainerInstance, Mount
     from decube.kube.api import Container, Pod, PodSpec
 
 POD_NAME_LABEL: Final = "io.kubernetes.pod.name"

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Final
 
 from decube.agent.dns.resolv_conf import HOST_RESOLV_CONF, read_resolv_conf
 from decube.agent.references import PodConfigError
-from decube.containers.types import DnsConfig
-from decube.kube.metadata import namespace_of
+from decube.cri.types import DnsConfig
+from decube.kube.docker import compose_networks
+from decube.kube.metadata import labels_of, namespace_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -102,7 +103,7 @@ def _untruncated_pod_dns_config(
     )
     host = host or host_dns_config()
     if uses_cluster and cluster_dns:
-        prefixes = (f"{namespace_of(pod)}.svc.", "svc.", "")
+        prefixes = (f"{namespace_of(pod)}.svc.", *_shared_network_prefixes(pod), "svc.", "")
         base = DnsConfig(
             servers=cluster_dns,
             searches=(*(f"{prefix}{domain}" for prefix in prefixes), *host.searches),
@@ -117,6 +118,12 @@ def _untruncated_pod_dns_config(
         searches=tuple(dict.fromkeys((*base.searches, *custom.get("searches", ())))),
         options=tuple({option.partition(":")[0]: option for option in options}.values()),
     )
+
+
+def _shared_network_prefixes(pod: Pod) -> list[str]:
+    prefix = compose_networks.SHARED_NETWORK_PREFIX
+    networks = sorted(key.removeprefix(prefix) for key in labels_of(pod) if key.startswith(prefix))
+    return [f"{network}.{compose_networks.SHARED_DOMAIN}." for network in networks]
 
 
 def _truncate_dns_config_to_limits(config: DnsConfig) -> DnsConfig:
@@ -155,11 +162,13 @@ def pod_etc_hosts_content(pod: Pod, domain: str) -> str:
     entries = [(alias["ip"], *alias.get("hostnames", ())) for alias in spec.get("hostAliases", ())]
     if entries:
         entries.insert(0, ("\n# Entries added by HostAliases.",))
+    status = pod.get("status", {})
+    if gateways := compose_networks.names_in(pod, compose_networks.HOST_GATEWAY):
+        entries[:0] = [(address["ip"], *gateways) for address in status.get("hostIPs", ())]
     if not spec.get("hostNetwork"):
-        addresses = pod.get("status", {}).get("podIPs", ())
-        entries[:0] = [
-            (address["ip"], *_pod_fqdn_and_hostname(pod, domain)) for address in addresses
-        ]
+        own = compose_networks.names_in(pod, compose_networks.NAMES)
+        names = dict.fromkeys((*_pod_fqdn_and_hostname(pod, domain), *own))
+        entries[:0] = [(address["ip"], *names) for address in status.get("podIPs", ())]
     elif _HOSTS_FILE.exists():
         header = _HOST_NETWORK_HOSTS_HEADER + _HOSTS_FILE.read_text("utf-8", "replace") + "\n"
     return header + "".join("\t".join(entry) + "\n" for entry in entries)

@@ -14,6 +14,7 @@ from decube.agent.references import (
 )
 from decube.agent.runtime.env_files import read_env_file_value
 from decube.kit.net.addresses import Address
+from decube.kube.docker.pods import restarts_in_place
 from decube.kube.metadata import annotations_of, labels_of, name_of, namespace_of, uid_of
 from decube.kube.pods import init_and_regular_containers
 from decube.kube.quantities import parse_quantity
@@ -39,7 +40,12 @@ _UNLIMITED_BY_DEFAULT: Final = ("cpu", "memory", "ephemeral-storage")
 def service_env_vars(
     pod: Pod, references: PodReferencedObjectReader, api_address: str
 ) -> dict[str, str]:
-    """Return the environment variables of Services, like the kubelet's `getServiceEnvVarMap`."""
+    """Return the environment variables of Services, like the kubelet's `getServiceEnvVarMap`.
+
+    A container of a Compose file gets none: some programs would look for their peers in the API.
+    """
+    if restarts_in_place(pod) and pod["spec"].get("automountServiceAccountToken") is False:
+        return {}
     api_service: Service = {
         "metadata": {"name": "kubernetes"},
         "spec": {"clusterIP": api_address, "ports": [{"name": "https", "port": 443}]},

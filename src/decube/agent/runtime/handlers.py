@@ -21,13 +21,14 @@ from decube.kit.http.messages import (
     read_response_body,
 )
 from decube.kit.net.addresses import Address
+from decube.kube.docker.hidden_commands import variables_of_command
 from decube.kube.version import KUBERNETES_VERSION
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from decube.agent.events import NodeEventRecorder
-    from decube.containers.client import ContainerRuntime
+    from decube.cri.client import ContainerRuntime
     from decube.kube.api import (
         Container,
         GRPCAction,
@@ -73,10 +74,7 @@ async def run_probe_or_hook(
     `warn` is called if an `httpGet` succeeds only with a redirect that is not followed.
     """
     if command := handler.get("exec"):
-        code, output = await target.runtime.exec_sync(
-            target.container_id, command.get("command", ()), timeout_s
-        )
-        return "" if not code else output.decode(errors="replace")[:_OUTPUT_MAX] or f"exit {code}"
+        return await _run_exec_action(command.get("command", ()), target, timeout_s)
     try:
         if http_get := handler.get("httpGet"):
             return await _run_http_get_action(http_get, target, timeout_s, warn, is_hook=is_hook)
@@ -89,6 +87,17 @@ async def run_probe_or_hook(
         return f"no response within {timeout_s:g} s"
     except (OSError, ValueError) as error:
         return str(error)
+
+
+async def _run_exec_action(
+    command: Sequence[str], target: ProbeOrHookTarget, timeout_s: float
+) -> str:
+    if names := variables_of_command(command):
+        values = await target.runtime.container_environment(target.container_id)
+        if values.keys() >= set(names):
+            command = [values[name] for name in names]
+    code, output = await target.runtime.exec_sync(target.container_id, command, timeout_s)
+    return "" if not code else output.decode(errors="replace")[:_OUTPUT_MAX] or f"exit {code}"
 
 
 def _resolve_container_port(port: int | str, container: Container) -> int:
@@ -149,7 +158,7 @@ async def _run_http_get_action(
                 async with asyncio.timeout_at(deadline_s):
                     reader = await _send_http_get(url, headers, user_agent, connection)
                     status, fields, _ = await read_final_response_head(reader)
-            except (EOFError, MalformedMessage):
+            except EOFError, MalformedMessage:
                 return "the response is not HTTP"
             if not is_hook and not _SUCCESS_MIN <= status < _ERROR_MIN:
                 return f"HTTP probe failed with statuscode: {status}"

@@ -7,11 +7,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.agent.references import CACHE_REFRESH_S_MAX
 from decube.agent.runtime.state import ContainerStartError
-from decube.containers.image_names import REFERENCE, pull_failure_reason
-from decube.containers.registries.docker_config import find_credentials
+from decube.cri.image_names import REFERENCE, pull_failure_reason
+from decube.cri.registries.docker_config import find_credentials
+from decube.cri.types import RegistryAuth
 from decube.images.references import is_cluster_image, owning_namespaces
 from decube.kit.errors import DecubeError, Unavailable
-from decube.kube.metadata import namespace_of, uid_of
+from decube.kube.docker.pods import ANONYMOUS_PULL
+from decube.kube.metadata import annotations_of, namespace_of, uid_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -19,8 +21,9 @@ if TYPE_CHECKING:
     from decube.agent.events import NodeEventRecorder
     from decube.agent.image_sources import ImageRegistryAndArchiveManager
     from decube.agent.references import PodReferencedObjectReader
-    from decube.containers.client import ContainerRuntime
-    from decube.containers.types import Image
+    from decube.agent.runtime.private_images import PrivateImages
+    from decube.cri.client import ContainerRuntime
+    from decube.cri.types import Image
     from decube.kit.clock import Clock
     from decube.kube.api import Container, ImageVolumeSource, Pod
 
@@ -47,6 +50,7 @@ class ImageManager:
         events: NodeEventRecorder,
         clock: Clock,
     ) -> None:
+        self.private: PrivateImages | None = None
         self._runtime = runtime
         self._sources = sources
         self._references = references
@@ -82,10 +86,10 @@ class ImageManager:
     async def _pull_if_needed(self, pod: Pod, container: Container) -> None:
         name, image = container["name"], container["image"]
         policy = container.get("imagePullPolicy", "IfNotPresent")
-        is_present = await self._runtime.images.find(image) is not None
+        is_present = await self._is_present(pod, image)
         if not is_present:  # The agent may have just started, and an archive may have the image.
             await self._sources.wait_for_initial_archive_import()
-            is_present = await self._runtime.images.find(image) is not None
+            is_present = await self._is_present(pod, image)
         if not is_present and not REFERENCE.fullmatch(image):
             message = f'Failed to apply default image tag "{image}": invalid reference format'
             self._events.record_pod_event(
@@ -107,6 +111,13 @@ class ImageManager:
             return
         if policy != "Never":
             await self._pull_image_with_backoff(pod, name, image)
+            if self.private and (pulled := await self._runtime.images.find(image)):
+                await self.private.allow(namespace_of(pod), pulled)
+
+    async def _is_present(self, pod: Pod, image: str) -> bool:
+        if (found := await self._runtime.images.find(image)) is None:
+            return False
+        return self.private is None or self.private.allows(namespace_of(pod), found)
 
     async def ensure_volume_image(self, pod: Pod, container: str, source: ImageVolumeSource) -> str:
         """Pull the image of an `image` volume, and return its id. Raises `ContainerStartError`."""
@@ -134,6 +145,8 @@ class ImageManager:
                 await self._sources.pull_cluster_image(namespace, image, is_present=is_present)
             else:
                 credentials = find_credentials(await self.get_pull_secrets(pod), image)
+                if credentials and ANONYMOUS_PULL in annotations_of(pod):
+                    credentials.append(RegistryAuth())
                 await self._sources.puller.pull(image, credentials)
         except DecubeError as error:
             backoff_s = min(_BACKOFF_INITIAL_S * 2 ** min(failures, _DOUBLINGS_MAX), _BACKOFF_MAX_S)
@@ -168,7 +181,7 @@ class ImageManager:
                     self._events.record_pod_event(
                         pod, "FailedToRetrieveImagePullSecret", message, is_warning=True
                     )
-            except (Unavailable, TimeoutError):
+            except Unavailable, TimeoutError:
                 if name not in cached:
                     raise
         return list(cached.values())

@@ -13,17 +13,18 @@ from zlib import crc32
 
 from decube.agent.references import PodConfigError
 from decube.agent.runtime.security_context import has_strict_supplemental_groups
-from decube.containers.cgroups import PodCgroup
-from decube.containers.types import IdRange
+from decube.cri.cgroups import PodCgroup
+from decube.cri.types import IdRange
 from decube.kit.errors import Internal, system_reason
 from decube.kit.files import replace_file
+from decube.kit.presence import path_exists
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.containers.client import ContainerRuntime
-    from decube.containers.features import RuntimeFeatures
-    from decube.containers.types import Resources, SandboxConfig
+    from decube.cri.client import ContainerRuntime
+    from decube.cri.features import RuntimeFeatures
+    from decube.cri.types import Resources, SandboxConfig
     from decube.kube.api import Pod
 
 _IDS_PER_POD: Final = 65_536
@@ -83,7 +84,7 @@ def ensure_user_namespace_id_range(pod_directory: Path) -> IdRange:
     """Allocate or return a pod's unique host ID range for its user namespace. Raises `Internal`."""
     file = pod_directory / _FIRST_ID_FILE
     try:
-        if not file.exists():
+        if not path_exists(file):
             taken = set(
                 map(
                     _read_user_namespace_range_start,
@@ -105,5 +106,5 @@ def ensure_user_namespace_id_range(pod_directory: Path) -> IdRange:
 def _read_user_namespace_range_start(file: Path) -> int | None:
     try:
         return int(file.read_text())
-    except (FileNotFoundError, ValueError):  # The pod has just been removed, or cannot start.
+    except FileNotFoundError, ValueError:  # The pod has just been removed, or cannot start.
         return None

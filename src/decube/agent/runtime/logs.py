@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
 
-    from decube.containers.types import ContainerInstance
+    from decube.cri.types import ContainerInstance
 
 _BLOCK_BYTES: Final = 1 << 16
 _LINKS_DIRECTORY: Final = "containers"
@@ -53,11 +53,11 @@ def remove_dangling_log_symlinks(log_root: Path) -> None:
                 link.unlink()
 
 
-def offset_of_last_lines(file: BinaryIO, lines: int | None) -> int:
-    """Return the offset at which a file's last `lines` lines start, or 0 if `lines` is None."""
+def offset_of_last_lines(file: BinaryIO, lines: int | None, end: int | None = None) -> int:
+    """Return where the last `lines` lines before the offset `end` start; 0 if `lines` is None."""
     if lines is None:
         return 0
-    end = offset = file.seek(0, os.SEEK_END)
+    end = offset = file.seek(0, os.SEEK_END) if end is None else end
     count = -1  # The last line also ends with a newline.
     while offset > 0:
         size = min(_BLOCK_BYTES, offset)

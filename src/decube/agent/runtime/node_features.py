@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from decube.kit.errors import DecubeError
 
 if TYPE_CHECKING:
-    from decube.containers.client import ContainerRuntime
+    from decube.cri.client import ContainerRuntime
     from decube.kube.api import NodeStatus
 
 

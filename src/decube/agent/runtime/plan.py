@@ -15,13 +15,14 @@ from decube.agent.runtime.state import (
     containers_in_termination_order,
     restart_backoff_s,
 )
+from decube.kube.docker.pods import may_complete
 from decube.kube.pods import is_sidecar, is_terminal
 from decube.kube.restart_policies import should_restart_container
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.containers.types import ContainerInstance
+    from decube.cri.types import ContainerInstance
     from decube.kube.api import Container, Pod
 
 _NS_PER_S: Final = 10**9
@@ -92,6 +93,8 @@ def plan_pod_sync(
     With `has_outdated_ip`, the sandbox is replaced, as after the kubelet's `PodSandboxChanged`.
     """
     sandbox = state.ready_sandbox
+    if not is_terminal(pod) and _has_completed(pod, state):
+        return PodSyncPlan([])  # Until its phase is stored, only the ready sandbox proves that.
     if is_pod_finished(pod, state):
         return _plan_finished_pod_teardown(pod, state)
     if sandbox is None:
@@ -270,10 +273,30 @@ def _has_exited_permanently(container: Container, policy: str, state: PodRuntime
     return not _should_restart_exited_container(container, policy, instance, state)
 
 
+def _has_completed(pod: Pod, state: PodRuntimeState) -> bool:
+    """Return whether the containers of a pod that `may_complete` have ended by themselves.
+
+    Servers exit with 0 too when a shutdown stops them, but that also ends their sandbox.
+    """
+    if not may_complete(pod) or (sandbox := state.ready_sandbox) is None:
+        return False
+    stopped_ids = state.interrupted_ids | state.replaced_ids | state.resized_ids
+    stopped_ids |= state.requested_ids
+    for container in pod["spec"]["containers"]:
+        instance = state.latest_container_instance(container["name"], sandbox_id=sandbox.id)
+        if instance is None or instance.state != "exited":
+            return False
+        if instance.exit_code or instance.id in stopped_ids:
+            return False
+    return True
+
+
 def is_pod_finished(pod: Pod, state: PodRuntimeState) -> bool:
     """Return whether a pod's phase is terminal, or its exited containers make it terminal."""
     if is_terminal(pod):
         return True  # A controller can set the phase while containers still run.
+    if _has_completed(pod, state):
+        return True
     spec = pod["spec"]
     state = current_restart_all_containers_round(
         pod, state

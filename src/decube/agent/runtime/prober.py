@@ -5,6 +5,8 @@ probe has succeeded.
 
 A new container is probed at once, which is earlier than the kubelet's next tick or sync. So a
 failure of that first attempt does not count, and a readiness probe repeats it after a second.
+
+No probe starts while a backup has frozen pods, and one that fails meanwhile is repeated.
 """
 
 from __future__ import annotations
@@ -16,9 +18,10 @@ from typing import TYPE_CHECKING, Final
 
 from decube.agent.runtime.environment import expand_variables
 from decube.agent.runtime.handlers import ProbeOrHookTarget, run_probe_or_hook
+from decube.agent.runtime.pauses import PodPauses
 from decube.agent.runtime.plan import StartupAndLivenessResult
 from decube.kit.errors import DecubeError, Unavailable
-from decube.kube.metadata import uid_of
+from decube.kube.metadata import namespace_of, uid_of
 from decube.kube.pods import init_and_regular_containers
 
 if TYPE_CHECKING:
@@ -26,14 +29,16 @@ if TYPE_CHECKING:
 
     from decube.agent.events import NodeEventRecorder
     from decube.agent.runtime.state import PodRuntimeState
-    from decube.containers.client import ContainerRuntime
+    from decube.cri.client import ContainerRuntime
     from decube.kit.clock import Clock
     from decube.kube.api import Container, ContainerStatus, Pod, Probe
 
 _STARTUP: Final = "Startup"
 _LIVENESS: Final = "Liveness"
 _READINESS: Final = "Readiness"
+_AWAITED_S_MAX: Final = 60.0
 _EARLY_READINESS_RETRY_S: Final = 1.0
+_AWAITED_RETRY_S_MIN: Final = 0.15
 
 
 class _ContainerProbeState:
@@ -72,6 +77,7 @@ class Prober:
         on_change: Callable[[str], None],
         clock: Clock,
     ) -> None:
+        self.pauses = PodPauses()
         self._clock = clock
         self._runtime = runtime
         self._events = events
@@ -177,6 +183,9 @@ class Prober:
             await probed.started.wait()
         successes = failures = 0
         is_early = age_s < delay_s + period_s
+        # A service of a Compose file may have stopped for this pod, and is down until it is ready.
+        is_awaited = "decube.io/service" in (pod["metadata"].get("labels") or {})
+        started_s = self._clock.monotonic_s() - max(age_s, delay_s)
         while True:
             target = target._replace(pod_ip=probed.pod_ip)
             failure = await self._run_probe_once(pod, probe_type, probe, target)
@@ -196,8 +205,10 @@ class Prober:
                     probed.grace_s = probe.get("terminationGracePeriodSeconds")
                     return  # Like the kubelet's `onHold`: the container is about to stop.
             pause_s = period_s * random.uniform(1.0, 1.05)  # noqa: S311 - no secret
-            if failure and is_early and probe_type == _READINESS:
-                pause_s = _EARLY_READINESS_RETRY_S
+            age_s = self._clock.monotonic_s() - started_s
+            is_awaited = is_awaited and failure != "" and age_s < _AWAITED_S_MAX
+            if failure and (is_early or is_awaited) and probe_type == _READINESS:
+                pause_s = _awaited_retry_s(age_s) if is_awaited else _EARLY_READINESS_RETRY_S
             is_early = False
             await self._clock.sleep(pause_s)
 
@@ -214,8 +225,7 @@ class Prober:
             )
 
         try:
-            timeout_s = probe.get("timeoutSeconds", 1)
-            failure = await run_probe_or_hook(probe, target, timeout_s, record_warning)
+            failure = await self._run_between_pauses(pod, probe, target, record_warning)
         except Unavailable:
             return None
         except DecubeError as error:
@@ -229,6 +239,22 @@ class Prober:
             )
         return failure
 
+    async def _run_between_pauses(
+        self, pod: Pod, probe: Probe, target: ProbeOrHookTarget, warn: Callable[[str], None]
+    ) -> str:
+        namespace, timeout_s = namespace_of(pod), probe.get("timeoutSeconds", 1)
+        while True:
+            await self.pauses.wait_until_resumed(namespace)
+            pause_count = self.pauses.count(namespace)
+            try:
+                failure = await run_probe_or_hook(probe, target, timeout_s, warn)
+            except DecubeError:
+                if self.pauses.count(namespace) == pause_count:
+                    raise
+            else:
+                if not failure or self.pauses.count(namespace) == pause_count:
+                    return failure
+
     def _record_probe_result(
         self, probed: _ContainerProbeState, probe_type: str, failure: str
     ) -> None:
@@ -241,6 +267,11 @@ class Prober:
             probed.started.set()
         if old != (probed.has_started, probed.is_ready, probed.failure):
             self._on_change(probed.pod_uid)
+
+
+def _awaited_retry_s(age_s: float) -> float:
+    """Return a pause that adds at most a third to a container's own start."""
+    return min(max(age_s / 3, _AWAITED_RETRY_S_MIN), _EARLY_READINESS_RETRY_S)
 
 
 def _find_container_status(pod: Pod, container_id: str) -> ContainerStatus:

@@ -12,7 +12,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
 from decube.agent.runtime.state import RECURSIVE_READ_ONLY_ANNOTATION
-from decube.containers.types import ContainerInstance, ContainerUser
+from decube.cri.types import ContainerInstance, ContainerUser
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

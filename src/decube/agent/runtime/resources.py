@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 from decube.agent.host_stats import huge_page_sizes
 from decube.agent.runtime.environment import effective_container_limits
-from decube.containers.types import Resources
+from decube.cri.types import Resources
+from decube.kube.docker.pods import pids_max
 from decube.kube.pods import init_and_regular_containers, is_sidecar, is_team_pod
 from decube.kube.quantities import Quantity
 from decube.kube.resource_lists import (
@@ -33,6 +34,8 @@ _OOM_BEST_EFFORT, _OOM_GUARANTEED = 1000, -997
 _MEMORY_BYTES_PER_PID: Final = 512 * 1024
 """Linux allows a thread for each 128 KiB of a machine, so teams get at most a quarter of those."""
 _TEAM_PIDS_MIN, _TEAM_PIDS_MAX = 256, 32_768
+_PIDS_MIN, _PIDS_MAX = 16, 2**22
+"""The threads that runc needs to start a container, and the most that Linux accepts."""
 _ZERO: Final = Quantity(0)
 
 
@@ -43,10 +46,13 @@ def pod_cgroup_resources(pod: Pod) -> Resources:
     its memory limit, so that the team's quota bounds their sum.
     """
     resources = _to_cgroup_resources(pod_requests(pod["spec"]), pod_cgroup_limits(pod["spec"]))
-    if not is_team_pod(pod):
-        return resources
-    pids = (resources.memory_bytes or _MEMORY_BYTES_MAX) // _MEMORY_BYTES_PER_PID
-    return replace(resources, pids=min(max(pids, _TEAM_PIDS_MIN), _TEAM_PIDS_MAX))
+    pid_limits = []
+    if own := pids_max(pod):
+        pid_limits.append(min(max(own + 1, _PIDS_MIN), _PIDS_MAX))  # The sandbox has one too.
+    if is_team_pod(pod):
+        pids = (resources.memory_bytes or _MEMORY_BYTES_MAX) // _MEMORY_BYTES_PER_PID
+        pid_limits.append(min(max(pids, _TEAM_PIDS_MIN), _TEAM_PIDS_MAX))
+    return replace(resources, pids=min(pid_limits, default=0))
 
 
 def container_cgroup_resources(pod: Pod, container: Container) -> Resources:

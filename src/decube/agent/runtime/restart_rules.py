@@ -14,7 +14,7 @@ from decube.kube.restart_policies import RESTART_ALL_CONTAINERS, restart_action_
 
 if TYPE_CHECKING:
     from decube.agent.runtime.state import PodRuntimeState
-    from decube.containers.types import ContainerInstance
+    from decube.cri.types import ContainerInstance
     from decube.kube.api import Pod
 
 ROUND_ANNOTATION: Final = "agent.decube.io/restart-round"

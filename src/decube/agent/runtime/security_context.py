@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, cast
 
 from decube.agent.references import PodConfigError
-from decube.containers.types import SecurityOptions
+from decube.cri.types import SecurityOptions
 from decube.kube.pods import (
     APP_ARMOR_ANNOTATION_PREFIX,
     all_containers,

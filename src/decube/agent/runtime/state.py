@@ -12,7 +12,7 @@ from decube.kube.pods import is_sidecar
 from decube.kube.restart_policies import BACKOFF_RESET_S, crash_loop_backoff_s
 
 if TYPE_CHECKING:
-    from decube.containers.types import ContainerInstance, Sandbox
+    from decube.cri.types import ContainerInstance, Sandbox
     from decube.kube.api import Container, Pod
 
 FAILURES_ANNOTATION: Final = "agent.decube.io/failures"
@@ -35,6 +35,8 @@ class PodRuntimeState(NamedTuple):
     """The instances that this agent has stopped for a failed probe, or for a new sandbox."""
     replaced_ids: frozenset[str] = frozenset()
     """The instances that this agent has stopped for a change of their spec."""
+    requested_ids: frozenset[str] = frozenset()
+    """The instances whose restart the pod asks for."""
 
     @property
     def ready_sandbox(self) -> Sandbox | None:
@@ -56,10 +58,12 @@ class PodRuntimeState(NamedTuple):
     def restart_reason_for_spec_change(
         self, container: Container, instance: ContainerInstance
     ) -> str:
-        """Return why a container must restart for a new image or a resize, "" if it need not."""
+        """Return why a container must restart for its spec or on request, "" if it need not."""
         image = instance.annotations.get(IMAGE_ANNOTATION)
         if image is not None and image != container["image"]:
             return "has a new image"
+        if instance.id in self.requested_ids:
+            return "was asked to restart"
         return "needs a restart for its resize" if instance.id in self.resized_ids else ""
 
     def previous_container_instance(self, current: ContainerInstance) -> ContainerInstance | None:

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from datetime import datetime
 
-    from decube.containers.types import ContainerInstance
+    from decube.cri.types import ContainerInstance
     from decube.kube.api import (
         Container,
         ContainerState,

@@ -7,8 +7,9 @@ from itertools import zip_longest
 from typing import TYPE_CHECKING, Any, Final
 from zlib import crc32
 
-from decube.agent.service_proxy.frontends import ServiceFrontend
+from decube.agent.service_proxy.frontends import ALL_PORTS, ServiceFrontend
 from decube.agent.service_proxy.table import (
+    ALL_PORTS_PREFIX,
     EXTERNAL_OFFSET,
     load_balancing_chain_name,
     nft_load_balancing_chain_script,
@@ -54,6 +55,9 @@ class NftablesChangeSet:
         self, address: str, old: ServiceFrontend | None, new: ServiceFrontend | None
     ) -> None:
         """Record the nftables changes for an added, changed or removed Service address."""
+        if address.endswith(ALL_PORTS):
+            self._update_all_ports(address.removesuffix(ALL_PORTS), old, new)
+            return
         self._update_verdict_map(
             "services", address, _nft_verdict_for_frontend(old), _nft_verdict_for_frontend(new)
         )
@@ -96,6 +100,21 @@ class NftablesChangeSet:
                 if elements
             )
         return "".join(lines)
+
+    def _update_all_ports(
+        self, ip: str, old: ServiceFrontend | None, new: ServiceFrontend | None
+    ) -> None:
+        def verdict(frontend: ServiceFrontend | None) -> str:
+            if frontend is not None and frontend.endpoints:
+                return f"goto {ALL_PORTS_PREFIX}{len(frontend.endpoints)}"
+            return _nft_verdict_for_frontend(frontend)
+
+        def elements(frontend: ServiceFrontend | None) -> list[str]:
+            slots = enumerate((frontend or _NO_FRONTEND).endpoints)
+            return [f"{ip} . {index} : {endpoint}" for index, endpoint in slots]
+
+        self._update_verdict_map("addresses", ip, verdict(old), verdict(new))
+        self.update_set("address_endpoints", elements(old), elements(new))
 
     def _update_source_ranges(
         self, address: str, old: tuple[str, ...], new: tuple[str, ...]

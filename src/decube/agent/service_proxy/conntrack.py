@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.agent.service_proxy.frontends import ALL_PORTS
 from decube.kit.errors import Unavailable
 from decube.kit.net.ip_families import ip_family_of
 from decube.kit.process.subprocesses import run_program
@@ -60,7 +61,10 @@ async def clean_stale_conntrack_entries(
     """
     listing = await run_program("conntrack", "-L", "-f", family.lower(), "-p", "udp")
     for flow in parse_conntrack_entries(listing):
-        if flow.address in endpoints and flow.endpoint not in endpoints[flow.address]:
+        address, endpoint = flow
+        if address not in endpoints:
+            address, endpoint = address.split(" . ")[0] + ALL_PORTS, endpoint.split(" . ")[0]
+        if address in endpoints and endpoint not in endpoints[address]:
             await _delete_conntrack_entry(flow)
 
 

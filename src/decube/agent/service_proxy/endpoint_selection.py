@@ -56,6 +56,31 @@ def select_endpoints(
     )
 
 
+def select_endpoint_ips(slices: Collection[EndpointSlice], node: str) -> SelectedEndpoints:
+    """Return the IPs behind a Service for all ports. Raises `ValueError`.
+
+    If no pod serves, the others get the connections, as under Docker: the members of a quorum
+    become ready only after they have reached each other.
+    """
+    ready: dict[str, bool] = {}
+    terminating: dict[str, bool] = {}
+    unready: dict[str, bool] = {}
+    for endpoint_slice in slices:
+        for endpoint in endpoint_slice.get("endpoints") or ():
+            ip, conditions = canonical_ip(endpoint["addresses"][0]), endpoint.get("conditions")
+            is_local = endpoint.get("nodeName") == node
+            if not conditions or conditions.get("ready") is not False:
+                ready[ip] = is_local
+            elif not conditions.get("terminating"):
+                unready[ip] = is_local
+            elif conditions.get("serving") is not False:
+                terminating[ip] = is_local
+    chosen = ready or terminating or unready
+    return SelectedEndpoints(
+        tuple(chosen), _local_endpoints(chosen), tuple(ready | terminating | chosen)
+    )
+
+
 def canonical_ip(ip: str) -> str:
     """Return an IP in canonical form. Raises `ValueError` for a malformed IPv6 address."""
     try:

@@ -2,7 +2,8 @@
 
 A frontend is a cluster IP, external IP, load balancer IP or node port. Addresses are strings in the
 concatenation syntax of nftables: `10.96.0.10 . 6 . 80` (IP, protocol, port) for a frontend, and
-`fd00:1::2 . 8080` for an endpoint.
+`fd00:1::2 . 8080` for an endpoint. A frontend for all ports of a cluster IP is
+`10.96.0.10 . 0 . 0`, and its endpoints are IPs.
 """
 
 from __future__ import annotations
@@ -12,8 +13,13 @@ from ipaddress import ip_address, ip_network
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.agent.service_proxy.endpoint_selection import canonical_ip, select_endpoints
+from decube.agent.service_proxy.endpoint_selection import (
+    canonical_ip,
+    select_endpoint_ips,
+    select_endpoints,
+)
 from decube.kit.net.ip_families import IPV4, IPV6, first_of_family, ip_family_of
+from decube.kube.docker.compose_networks import forwards_all_ports
 from decube.kube.metadata import annotations_of
 from decube.kube.networks import (
     SOURCE_RANGES_ANNOTATION,
@@ -30,6 +36,8 @@ if TYPE_CHECKING:
     from decube.kit.net.ip_families import IpFamily
     from decube.kube.api import EndpointSlice, Service, ServicePort, ServiceSpec
 
+ALL_PORTS: Final = " . 0 . 0"
+"""Follows the IP of a frontend for all protocols and ports."""
 _AFFINITY_TIMEOUT_S_DEFAULT: Final = 10_800
 _ENDPOINTS: Final = attrgetter("endpoints", "external_endpoints")
 _OCTET: Final = r"(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)"
@@ -89,6 +97,9 @@ def build_service_frontends(
     local_ips: set[str] = set()
     if service is None or not (cluster_ip := proxied_cluster_ip(service["spec"], node.family)):
         return frontends, local_ips
+    if forwards_all_ports(service):
+        ips, local, serving = select_endpoint_ips(slices, node.name)
+        return {cluster_ip + ALL_PORTS: ServiceFrontend(ips, serving_endpoints=serving)}, set(local)
     spec = service["spec"]
     timeout_s = (
         _session_affinity_timeout_s(spec) if spec.get("sessionAffinity") == "ClientIP" else 0
@@ -119,6 +130,12 @@ def validate_frontend_ips_and_ports(
     # Most addresses of a load balancer have the same endpoints.
     for endpoints, external in dict.fromkeys(map(_ENDPOINTS, frontends.values())):
         targets += (*endpoints, *(external or ()))
+    if targets and targets[0].endswith(ALL_PORTS):
+        for target in targets:
+            ip = target.removesuffix(ALL_PORTS)
+            if " " in ip or not is_valid(f"{ip} . 1"):
+                raise ValueError(f"{ip} is not a valid {family} address")
+        return
     for target in targets:
         if not is_valid(target):
             host, *_, port = target.split(" . ")

@@ -188,7 +188,7 @@ def _decode_session_affinity_entries(payloads: Iterable[bytes]) -> Iterator[tupl
                 (client,) = struct.unpack("=4xL", element[_NFTA_SET_ELEM_KEY])
                 (endpoint_id,) = struct.unpack("=4xL", element[_NFTA_SET_ELEM_DATA])
                 (left_ms,) = struct.unpack(">Q", element[_NFTA_SET_ELEM_EXPIRATION])
-            except (KeyError, struct.error):
+            except KeyError, struct.error:
                 continue  # Another program has replaced the map.
             yield client, f"timeout {left_ms // 1000 + 1}s : {endpoint_id}"
 
@@ -216,6 +216,13 @@ def _encode_set_element(set_name: str, element: str) -> bytes:
     key_text, _, value = element.partition(" : ")
     if set_name == "local_endpoints":
         key, data = b"".join(map(_encode_ip, key_text.split(" . "))), b""
+    elif set_name == "addresses":
+        key, data = _encode_ip(key_text), _encode_nftables_verdict(value) if value else b""
+    elif set_name == "address_endpoints":
+        ip, _, index = key_text.partition(" . ")
+        key, data = _encode_ip(ip) + _encode_endpoint_index(int(index)), b""
+        if value:
+            data = _encode_nft_map_value_header(len(_encode_ip(value))) + _encode_ip(value)
     elif set_name == "endpoint_ids":
         address, _, index = key_text.rpartition(" . ")
         key = _encode_service_address(address) + _encode_endpoint_index(int(index))

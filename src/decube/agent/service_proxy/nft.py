@@ -9,7 +9,7 @@ import asyncio
 import shutil
 from asyncio.subprocess import DEVNULL, PIPE
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from decube.agent.service_proxy.nftables_monitor import suppress_nftables_monitor
 from decube.agent.service_proxy.table import (
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
 
     from decube.kit.net.ip_families import IpFamily
 
-ItemT = TypeVar("ItemT")
 ROUTE_PROTOCOL: Final = "77"
 """The `proto` that marks the IP routes which DeCube adds."""
 _HELD_BACK_CHARACTERS: Final = len("}\n")
@@ -115,7 +114,7 @@ async def find_unsupported_nftables_features(
     return {feature: error for feature, error in errors.items() if error}
 
 
-async def bisect_rules_rejected_by_nft(
+async def bisect_rules_rejected_by_nft[ItemT](
     items: Sequence[ItemT], script_of: Callable[[Sequence[ItemT]], str]
 ) -> dict[ItemT, str]:
     """Find the items (such as Service addresses) whose rules `nft` rejects, by bisection.

@@ -20,6 +20,7 @@ from decube.agent.service_proxy.conntrack import (
     clean_stale_conntrack_entries,
     set_conntrack_sysctls,
 )
+from decube.agent.service_proxy.frontends import ALL_PORTS
 from decube.agent.service_proxy.netlink import (
     can_commit_nftables_changes_by_netlink,
     encode_nftables_batch,
@@ -167,7 +168,7 @@ class NftablesProxier:
         """Yield the pending changes to the nftables table, one batch of Services at a time."""
         if is_full_sync:
             addresses = {*self._frontends, *desired.frontends}
-            self._stale_udp.update(address for address in addresses if _UDP in address)
+            self._stale_udp.update(filter(_has_udp, addresses))
             self._frontends, self._sets, self._chains = {}, {}, set(INITIAL_CHAINS)
         node = desired.node
         yield self._diff_nft_sets_against_last_sync(
@@ -214,7 +215,7 @@ class NftablesProxier:
                 new = keep_slots(old, new)
             delta.update_service_frontend(address, old, new)
             # A new frontend can have stale entries too, from packets sent before it had a rule.
-            if _UDP in address and (
+            if _has_udp(address) and (
                 old is None or _serving_endpoints(old) - _serving_endpoints(new)
             ):
                 self._stale_udp.add(address)
@@ -304,6 +305,10 @@ def _try_list_session_affinity_entries(family: IpFamily) -> dict[str, list[str]]
         return list_session_affinity_entries(family)
     except Unavailable:  # Another program has just deleted the table or a map.
         return {}
+
+
+def _has_udp(address: str) -> bool:
+    return _UDP in address or address.endswith(ALL_PORTS)
 
 
 def _serving_endpoints(frontend: ServiceFrontend | None) -> frozenset[str]:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import ExitStack, suppress
 from itertools import chain
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import structlog
 
@@ -46,7 +46,6 @@ if TYPE_CHECKING:
     from decube.kit.net.ip_families import IpFamily
     from decube.kube.api import Node
 
-ObjectT = TypeVar("ObjectT", bound=KubernetesObject)
 _SERVICE_PROXY_NAME: Final = "service.kubernetes.io/service-proxy-name"
 """The label of Services that another proxy handles."""
 _RETRY_PERIOD_S: Final = 10.0
@@ -139,7 +138,7 @@ class ServiceProxy:
                     for proxy in self._proxies:
                         tasks.create_task(self._sync_loop(proxy), name="proxy-sync")
 
-    async def _apply_informer_changes(
+    async def _apply_informer_changes[ObjectT: KubernetesObject](
         self,
         informer: SharedInformer[ObjectT],
         update: Callable[[DesiredProxyState, Iterable[Change[ObjectT]]], None],
@@ -315,7 +314,9 @@ class _SingleStackProxy:
         return errors | desired.invalid
 
 
-def _filter_by_service_proxy_name(change: Change[ObjectT]) -> Change[ObjectT]:
+def _filter_by_service_proxy_name[ObjectT: KubernetesObject](
+    change: Change[ObjectT],
+) -> Change[ObjectT]:
     """Turn a watch event into a deletion if the `service-proxy-name` label names another proxy."""
     if change.object is not None and _SERVICE_PROXY_NAME in labels_of(change.object):
         return Change(change.key, None)

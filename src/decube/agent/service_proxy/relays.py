@@ -178,7 +178,7 @@ async def _relay_tcp_connection(
         from_upstream, to_upstream = await connect(client_ip)
         writers.append(to_upstream)
         await run_all(_copy_stream(reader, to_upstream), _copy_stream(from_upstream, writer))
-    except (OSError, RuntimeError):  # uvloop raises the latter for a closed transport.
+    except OSError, RuntimeError:  # uvloop raises the latter for a closed transport.
         for side in writers:
             _reset_connection(side)
     finally:

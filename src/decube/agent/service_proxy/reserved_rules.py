@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from decube.kube.api import Service
     from decube.model.reserved_addresses import ReservedAddressSet
 
-_PROTOCOL_NAMES: Final = {str(number): name for name, number in PROTOCOLS.items()}
+_PROTOCOL_NAMES: Final = {"0": "any"} | {str(number): name for name, number in PROTOCOLS.items()}
 _CHAIN: Final = "reserved"
 
 

@@ -5,6 +5,8 @@ Services. The verdict map `services` sends each frontend to a chain that picks a
 map `endpoints` then gives the DNAT target of that slot. There is one chain for each number of slots
 in use.
 
+A frontend for all ports is in `addresses` and `address_endpoints`, which work alike without ports.
+
 With session affinity, `endpoint_ids` first translates the slot into an id that an endpoint keeps
 while others come and go, and `endpoints` has that id in place of the slot. The kernel remembers the
 id of each client in a map whose elements expire, such as `clients_10800`.
@@ -42,6 +44,8 @@ EXTERNAL_OFFSET: Final = 65536
 """The index of the first slot for `ServiceFrontend.external_endpoints`."""
 REMEMBERED_CLIENTS_MAX: Final = 65_535
 """The size that the kernel gives a map of clients."""
+ALL_PORTS_PREFIX: Final = "all_"
+"""Followed by a number of slots: the chain of a frontend for all ports."""
 _EXTERNAL_PREFIX: Final = "others_"
 _PREBUILT_SLOTS_MAX: Final = 64
 _RANDOM_CHAINS: Final = tuple(
@@ -112,6 +116,8 @@ def nft_load_balancing_chain_script(family: IpFamily, chain: str) -> str:
     mark = "meta mark set meta mark | 0x4000"
     pick_slot = f"meta priority set numgen random mod {slots}{offset}"
     dnat = f"dnat {syntax.ip} to {syntax.destination_expression} . meta priority map @endpoints"
+    if chain.startswith(ALL_PORTS_PREFIX):
+        dnat = f"dnat {syntax.ip} to {syntax.ip} daddr . meta priority map @address_endpoints"
     commands, rules = [f"add chain {table} {chain}\n"], [f"{mark} {pick_slot} {dnat}"]
     if clients := session_affinity_map_name(chain):
         commands.append(
@@ -171,6 +177,8 @@ def _nft_base_table_script(family: IpFamily) -> str:
   map services {{ type {frontend} : verdict; }}
   map services_for_others {{ type {frontend} : verdict; }}
   map endpoints {{ type {frontend} . classid : {address} . inet_service; }}
+  map addresses {{ type {address} : verdict; }}
+  map address_endpoints {{ type {address} . classid : {address}; }}
   set pod_ranges {{ type {address}; flags interval; }}
   set pod_network {{ type {address}; flags interval; }}
   set service_network {{ type {address}; flags interval; }}
@@ -179,10 +187,12 @@ def _nft_base_table_script(family: IpFamily) -> str:
   chain arriving {{
     type nat hook prerouting priority dstnat;
     {syntax.destination_expression} vmap @services
+    {ip} daddr vmap @addresses
   }}
   chain own {{
     type nat hook output priority -100;
     {syntax.destination_expression} vmap @services
+    {ip} daddr vmap @addresses
   }}
   chain leaving {{
     type nat hook postrouting priority srcnat;

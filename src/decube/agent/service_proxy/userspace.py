@@ -14,7 +14,7 @@ from ipaddress import ip_address, ip_network
 from itertools import count
 from typing import TYPE_CHECKING, Final
 
-from decube.agent.service_proxy.frontends import DROPPING_FRONTEND
+from decube.agent.service_proxy.frontends import ALL_PORTS, DROPPING_FRONTEND
 from decube.agent.service_proxy.nft import ROUTE_PROTOCOL
 from decube.agent.service_proxy.relays import TcpRelay, UdpRelay, connect_to_endpoint
 from decube.agent.service_proxy.table import REMEMBERED_CLIENTS_MAX
@@ -49,7 +49,12 @@ class UserspaceProxier:
         """Listen on exactly the Service addresses that have endpoints. Raises `Unavailable`."""
         while desired.is_dirty:
             desired.recompute_next_batch_of_changed_services()
-        served = {address for address, frontend in desired.frontends.items() if frontend.endpoints}
+        # No socket listens on all ports. This node's DNS gives the IPs of those pods instead.
+        served = {
+            address
+            for address, frontend in desired.frontends.items()
+            if frontend.endpoints and not address.endswith(ALL_PORTS)
+        }
         for address in self._listeners.keys() - served:
             self._listeners.pop(address).close()
         for address, listener in self._listeners.items():

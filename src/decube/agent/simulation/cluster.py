@@ -117,7 +117,7 @@ class SimulatedNodePool:
         """Return the IP families of the cluster, always including IPv4."""
         try:
             networks = ClusterNetworks.from_fields(await self._api.call("GET", NETWORKS_PATH))
-        except (NotFound, Denied):  # Only DeCube has this path.
+        except NotFound, Denied:  # Only DeCube has this path.
             return (IPV4,)
         return tuple(dict.fromkeys((*networks.families, IPV4)))
 

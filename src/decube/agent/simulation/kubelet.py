@@ -149,7 +149,7 @@ class SimulatedKubelet:
                 await self._patch_status_or_delete_pod(pod, {**pod, "status": status})
             else:
                 await self._advance_pod_lifecycle(node, pod)
-        except (Conflict, NotFound):
+        except Conflict, NotFound:
             return  # The watch will deliver the newer version.
         except Unavailable:
             self._requeue_pod(key, _RETRY_S)  # The informer logs the outage once for all pods.

@@ -52,7 +52,7 @@ async def report_usage_periodically(
         reports = node_usage_reports(nodes, pods())
         if len(nodes) <= _NODES_PER_REQUEST and clock.unix_s() // MINUTE_S != sampled_minute:
             sampled_minute = clock.unix_s() // MINUTE_S
-            with suppress(DecubeError):  # An older server keeps no history.
+            with suppress(DecubeError):  # Kubernetes' own server keeps no history.
                 await api.call("POST", USAGE_PATH, _samples(reports, list(pods()), clock.unix_s()))
         for start in range(0, len(reports), _NODES_PER_REQUEST):
             batch = reports[start : start + _NODES_PER_REQUEST]

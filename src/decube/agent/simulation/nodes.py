@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.net.ip_families import IPV4, first_of_family
+from decube.kube.fencing.marks import FENCING_LABEL
 from decube.kube.nodes import (
     LABEL_REGION,
     LABEL_ZONE,
@@ -97,6 +98,7 @@ def new_node(shape: SimulatedNodeTemplate, name: str, index: int, now: datetime)
             "name": name,
             "labels": {
                 **well_known_node_labels(name, "amd64"),
+                FENCING_LABEL: "true",
                 "node.kubernetes.io/instance-type": f"simulated-{shape.cpus}-{shape.memory_gib}",
                 LABEL_REGION: "simulated",
                 LABEL_ZONE: zone,

@@ -26,6 +26,7 @@ from decube.agent.simulation.pod_status import (
     refresh_running_pod_status,
 )
 from decube.kube.conditions import find_condition
+from decube.kube.docker.pods import may_complete
 from decube.kube.metadata import annotations_of, is_terminating
 from decube.kube.pods import has_no_containers, is_terminal, phase_of
 from decube.kube.restart_policies import (
@@ -166,7 +167,7 @@ def _first_unfinished_container_status(pod: Pod) -> ContainerStatus:
 def _pod_state_after_container_exit(pod: Pod, restarts: int, started_at: str) -> SimulatedPodState:
     """Return a pod's state after its containers exit, by their restart policies and rules."""
     exit_code, containers = _simulated_exit_code(pod), pod["spec"]["containers"]
-    policy = pod["spec"].get("restartPolicy", "Always")
+    policy = "OnFailure" if may_complete(pod) else pod["spec"].get("restartPolicy", "Always")
     restarts_all = any(
         restart_action_for_exit_code(container, exit_code) == RESTART_ALL_CONTAINERS
         for container in containers

@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple, cast
 from decube.agent.node_state.pod_status import apply_condition_updates, kubelet_owned_pod_conditions
 from decube.agent.simulation.nodes import ipv4_to_dual_stack_ips
 from decube.kit.net.ip_families import IPV4
+from decube.kube.metadata import annotations_of
 from decube.kube.pods import is_sidecar
+from decube.kube.unnamed_volumes.protocol import DECLARED, INSPECT
 from decube.model.timestamps import rfc3339
 
 if TYPE_CHECKING:
@@ -109,6 +111,8 @@ def _updated_pod_conditions(pod: Pod, status: PodStatus, now: datetime) -> list[
         [] if has_started else [init["name"] for init in pod["spec"].get("initContainers", ())]
     )
     updates = kubelet_owned_pod_conditions(pod, status, incomplete, is_sandbox_ready=has_started)
+    if INSPECT in annotations_of(pod):
+        updates.append((DECLARED, True, {"message": "[]"}))
     return apply_condition_updates(pod, updates, now)
 
 

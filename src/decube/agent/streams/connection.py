@@ -2,7 +2,7 @@
 
 The response is one JSON line with the status and the headers, and then the body in frames,
 so that the API server can tell whether it is complete: each has its length in four bytes, and an
-empty one is the last. TCP tunnels, and API servers of earlier releases, get raw bytes.
+empty one is the last. TCP tunnels get raw bytes.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class PodStreamRequest(msgspec.Struct):
     `kind` is `log`, `exec`, `attach`, `portforward`, `proxy` or `tunnel` for a pod. `proxy` and
     `tunnel` connect to its `port`, with TLS if `is_secure`. `node` is like `proxy` for a port of
     the node, and `kubelet` a request to the kubelet API; their `pod` has only the node's name.
-    `backup` opens a link for `backups/protocol.py`.
+    `backup` opens a link for `backups/protocol.py`. Deleted volumes and snapshots have theirs.
     """
 
     id: str
@@ -52,8 +52,6 @@ class PodStreamRequest(msgspec.Struct):
     path: str = ""
     port: int = 0
     is_secure: bool = False
-    accepts_frames: bool = False
-    """Whether the API server can read a body in frames. Earlier releases cannot."""
 
 
 class ApiServerStreamConnection:
@@ -119,6 +117,12 @@ class ApiServerStreamConnection:
         head = (status, headers, is_framed) if is_framed else (status, headers)
         self.writer.write(msgspec.json.encode(head) + b"\n")
         await self.writer.drain()
+
+    async def send_json(self, result: object) -> None:
+        """Respond with a value."""
+        body = msgspec.json.encode(result)
+        await self.send_response_headers(HTTPStatus.OK, [("content-length", str(len(body)))])
+        await self.send_response_bytes(body)
 
     async def send_error(self, error: DecubeError) -> None:
         """Respond with an error `Status`, unless the response has already started."""

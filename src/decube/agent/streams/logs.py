@@ -91,7 +91,7 @@ async def stream_container_log(
     directory = pod_log_directory({"metadata": request.pod}, node.config.log_root)
     path = directory / request.container / f"{instance.attempt}.log"
 
-    await connection.send_response_headers(200, _RESPONSE_HEADERS, is_framed=request.accepts_frames)
+    await connection.send_response_headers(200, _RESPONSE_HEADERS, is_framed=True)
     with suppress(FileNotFoundError):  # The container has not started, or was just removed.
         await _send_log_file(
             path, options, partial(_is_container_running, node, instance.id), connection
@@ -108,11 +108,12 @@ async def _send_log_file(
     formatter, remaining_bytes = LogFormatter(options), options.limit_bytes
     with ExitStack() as files:
         file = files.enter_context(path.open("rb"))
-        file.seek(offset_of_last_lines(file, options.tail_lines))
+        end = file.seek(0, os.SEEK_END)  # Without `follow`, later lines are not part of the log.
+        file.seek(offset_of_last_lines(file, options.tail_lines, end))
         number = max(rotated_logs(path), default=0) + 1  # The open file gets it when rotated.
         partial_line, is_done = b"", False
         while True:
-            data = file.read(_READ_BYTES)
+            data = file.read(_READ_BYTES if options.follow else min(_READ_BYTES, end - file.tell()))
             *lines, partial_line = (partial_line + data).split(b"\n")
             output = formatter.format(lines)
             if remaining_bytes is not None:

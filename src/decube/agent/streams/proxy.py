@@ -7,12 +7,13 @@ SPDY. The agent replays the client's upgrade request there, and then only copies
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from http import HTTPStatus
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 from urllib.parse import parse_qs, urlsplit
 
+from decube.agent.streams.hangup import hang_up_afterwards
 from decube.agent.streams.relay import SocketRelay, open_reset_tolerant_connection
 from decube.client.tls import insecure_tls_context
 from decube.kit.errors import Denied, NotFound, Unavailable
@@ -27,6 +28,8 @@ from decube.kit.http.messages import (
 from decube.kit.tasks import wait_for_any
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from decube.agent.pods.context import PodWorkerDependencies
     from decube.agent.streams.connection import ApiServerStreamConnection, PodStreamRequest
 
@@ -58,7 +61,7 @@ async def proxy_http_to_pod_or_node(
         await connection.send_response_headers(
             status,
             _without_headers(headers, dropped),
-            is_framed=has_body and request.accepts_frames,
+            is_framed=has_body,
         )
         if has_body:
             # Reading from the client detects its disconnect while the pod sends nothing.
@@ -170,7 +173,16 @@ async def proxy_to_cri_streaming_server(
     request: PodStreamRequest, node: PodWorkerDependencies, connection: ApiServerStreamConnection
 ) -> None:
     """Serve `exec`, `attach` or port forwarding through the runtime. Raises `DecubeError`."""
-    url = urlsplit(await _get_cri_streaming_url(request, node))
+    await node.pauses.wait_until_resumed(request.pod["namespace"])  # runc would reject an `exec`.
+    async with AsyncExitStack() as afterwards:
+        url = await _get_cri_streaming_url(request, node, afterwards)
+        await _relay_to_runtime(request, url, connection)
+
+
+async def _relay_to_runtime(
+    request: PodStreamRequest, streaming_url: str, connection: ApiServerStreamConnection
+) -> None:
+    url = urlsplit(streaming_url)
     target = f"{url.path}?{url.query}" if url.query else url.path
     is_websocket = "sec-websocket-key" in request.headers
     headers = [
@@ -184,7 +196,7 @@ async def proxy_to_cri_streaming_server(
         writer.write(encode_request_head(request.method, target, headers))
         status, fields = await read_response_head(reader)
         await connection.send_response_headers(
-            status, _without_headers(fields, _DROPPED_HEADERS), is_framed=request.accepts_frames
+            status, _without_headers(fields, _DROPPED_HEADERS), is_framed=True
         )
         relay = SocketRelay(reader, writer, connection, is_runtime=True)
         await (relay.run() if is_websocket or request.kind == "portforward" else relay.run_spdy())
@@ -195,7 +207,9 @@ async def proxy_to_cri_streaming_server(
     await connection.drain_input_before_close()
 
 
-async def _get_cri_streaming_url(request: PodStreamRequest, node: PodWorkerDependencies) -> str:
+async def _get_cri_streaming_url(
+    request: PodStreamRequest, node: PodWorkerDependencies, afterwards: AsyncExitStack
+) -> str:
     """Return the container runtime's URL for an `exec`, `attach` or port-forward request."""
     state = await node.read_pod_runtime_state(request.pod["uid"])
     query = parse_qs(request.query, keep_blank_values=True)  # a command can have empty arguments
@@ -211,9 +225,16 @@ async def _get_cri_streaming_url(request: PodStreamRequest, node: PodWorkerDepen
     def is_query_flag_true(name: str) -> bool:
         return query.get(name, ["false"])[-1].lower() in ("true", "1")
 
+    async def run(script: Sequence[str], timeout_s: float) -> tuple[int, bytes]:
+        await node.pauses.wait_until_resumed(request.pod["namespace"])
+        return await node.runtime.exec_sync(instance.id, script, timeout_s)
+
+    command = query.get("command")
+    if command and is_query_flag_true("tty") and is_query_flag_true("hangup"):
+        command = await afterwards.enter_async_context(hang_up_afterwards(command, request.id, run))
     return await node.runtime.streaming_url(
         instance.id,
-        query.get("command"),
+        command,
         has_tty=is_query_flag_true("tty"),
         has_stdin=is_query_flag_true("stdin"),
         has_stdout=is_query_flag_true("stdout"),

@@ -13,6 +13,7 @@ import msgspec
 import structlog
 
 from decube.agent.streams.connection import ApiServerStreamConnection, PodStreamRequest
+from decube.agent.streams.deleted_volumes import serve_deleted_volumes
 from decube.agent.streams.logs import stream_container_log
 from decube.agent.streams.proxy import (
     proxy_http_to_pod_or_node,
@@ -20,12 +21,14 @@ from decube.agent.streams.proxy import (
     tunnel_tcp_to_pod,
 )
 from decube.client.http_client import HttpClient
-from decube.containers.rpc import is_unreachable
+from decube.cri.rpc import is_unreachable
 from decube.kit.errors import DecubeError, Unavailable
 from decube.kit.http.messages import MalformedMessage
 from decube.kit.http.server import Request
 from decube.kit.net.addresses import Address
 from decube.kit.tasks import cancel_and_wait
+from decube.kube import volume_snapshots
+from decube.kube.deleted_volumes import AGENT_TASK
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -34,6 +37,7 @@ if TYPE_CHECKING:
     from decube.agent.backups.activation import NodeBackups
     from decube.agent.kubelet_api.api import KubeletApi
     from decube.agent.pods.context import PodWorkerDependencies
+    from decube.agent.replicas.activation import NodeReplicas
     from decube.client.destination import ServerAddress
     from decube.client.kubernetes.kubeconfig import ClientConfig
 
@@ -57,17 +61,18 @@ def translate_cri_connection_error(error: DecubeError, node_name: str) -> Decube
 class PodStreamingServer:
     """Watches all API servers for `logs`, `exec` and proxy requests, and serves each in a task."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913, PLR0917 - its dependencies
         self,
         servers: ApiServerAddressTracker,
         node: PodWorkerDependencies,
         kubelet: KubeletApi,
         backups: NodeBackups,
+        replicas: NodeReplicas,
         reconnection_jitter_s: Callable[[], float] = lambda: 0.0,
     ) -> None:
         self._reconnection_jitter_s = reconnection_jitter_s
         self._kubelet = kubelet
-        self._backups = backups
+        self._backups, self._replicas = backups, replicas
         self._servers = servers
         self._node = node
         self._path = f"/decube/v1/agents/{node.name}"
@@ -154,11 +159,15 @@ class PodStreamingServer:
                         await proxy_http_to_pod_or_node(request, self._node, connection)
                     elif request.kind == "kubelet":
                         await _serve_node_proxy_request(request, self._kubelet, connection)
+                    elif request.kind == "backup" and request.query in ("copies", "replicas"):
+                        await self._serve_copies(request.query, connection)
                     elif request.kind == "backup":
                         server = Address(config.destination.host, config.destination.port or 0)
                         worker, write = self._backups.worker, connection.send_response_bytes
                         await connection.send_response_headers(HTTPStatus.OK, [])
                         await worker.serve(connection.reader, write, str(server))
+                    elif request.kind in (AGENT_TASK, volume_snapshots.AGENT_TASK):
+                        await self._serve_storage_request(request, connection)
                     elif request.kind == "tunnel":
                         await tunnel_tcp_to_pod(request, self._node, connection)
                     else:
@@ -169,6 +178,24 @@ class PodStreamingServer:
                     )
         except (OSError, DecubeError, EOFError, MalformedMessage) as error:
             _log.debug("a stream ended early", kind=request.kind, error=str(error))
+
+    async def _serve_copies(self, kind: str, connection: ApiServerStreamConnection) -> None:
+        """Serve a link for copies of backups or of volumes. Its status tells the server which."""
+        write = connection.send_response_bytes
+        if kind == "copies":
+            await connection.send_response_headers(HTTPStatus.ACCEPTED, [])
+            await self._backups.copies.serve(connection.reader, write)
+        else:
+            await connection.send_response_headers(HTTPStatus.CREATED, [])
+            await self._replicas.tasks.serve(connection.reader, write)
+
+    async def _serve_storage_request(
+        self, request: PodStreamRequest, connection: ApiServerStreamConnection
+    ) -> None:
+        if request.kind == AGENT_TASK:
+            await serve_deleted_volumes(request, self._node.trash, connection)
+        else:
+            await connection.send_json(await self._backups.snapshots.serve(request.query))
 
 
 async def _serve_node_proxy_request(

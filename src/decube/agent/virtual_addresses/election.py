@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from decube.model.virtual_addresses import Claim, ClaimRequest
+from decube.model.virtual_addresses import LEASE_S, Claim, ClaimRequest
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -22,8 +22,6 @@ if TYPE_CHECKING:
 
 HOLD_S: Final = 5.0
 """Lifetimes are whole seconds, so the kernel gets 4 at most."""
-LEASE_S: Final = 6.5
-"""The kernel's timer for lifetimes can be more than a second late."""
 
 
 @dataclass(slots=True)

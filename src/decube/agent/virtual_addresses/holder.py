@@ -7,11 +7,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.agent.node_state.hedged_client import HedgedClient
 from decube.agent.virtual_addresses import link
-from decube.agent.virtual_addresses.claims import ClaimClient
 from decube.agent.virtual_addresses.election import HOLD_S, AddressElection
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.net.local_addresses import own_addresses
+from decube.kube.networks import VIRTUAL_ADDRESSES_PATH
+from decube.model.virtual_addresses import ClaimResponse
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -59,7 +61,8 @@ class AddressHolder:
     ) -> None:
         self._context, self._clock, self._problem = context, context.clock, problem
         self._candidates = candidates
-        self._client = ClaimClient(context.client_config, context.node, servers)
+        path = f"{VIRTUAL_ADDRESSES_PATH}{context.node}"
+        self._client = HedgedClient(context.client_config, path, ClaimResponse, servers)
         self._election = AddressElection()
         self._held: dict[str, str] = {}
         """The interface of each address that is on this machine."""

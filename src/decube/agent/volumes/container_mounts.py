@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.agent.mounts import is_selinux_enabled, supports_selinux_labels
 from decube.agent.references import PodConfigError
@@ -19,9 +19,13 @@ from decube.agent.volumes.sources import (
 )
 from decube.agent.volumes.sub_paths import bind_sub_path, volume_mount_sub_path
 from decube.agent.volumes.termination_messages import create_termination_message_file
-from decube.containers.types import Mount
-from decube.kube.metadata import uid_of
+from decube.cri.types import Mount
+from decube.kit.presence import path_exists
+from decube.kube.docker.pods import restarts_in_place
+from decube.kube.metadata import annotations_of, uid_of
 from decube.kube.pods import all_containers
+from decube.kube.unnamed_volumes.copies import mount_variables
+from decube.kube.unnamed_volumes.protocol import devices_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Mapping
@@ -30,12 +34,10 @@ if TYPE_CHECKING:
     from decube.agent.runtime.images import ImageManager
     from decube.agent.volumes.pod_directories import PodDirectoryStore
     from decube.agent.volumes.projected_manager import ProjectedVolumeManager
-    from decube.containers.features import RuntimeFeatures
+    from decube.cri.features import RuntimeFeatures
     from decube.kube.api import Container, PersistentVolume, Pod, Volume
 
-VolumeResolver: TypeAlias = (
-    "Callable[[Pod, Volume], Awaitable[tuple[Path, PersistentVolume | None]]]"
-)
+type VolumeResolver = Callable[[Pod, Volume], Awaitable[tuple[Path, PersistentVolume | None]]]
 """Returns the host path of a volume, and its PersistentVolume if it has one."""
 _NO_IMAGE_MOUNTS: Final = (
     "the runtime of this node does not support image volumes: it needs containerd 2.1 or later"
@@ -116,7 +118,8 @@ class ContainerMountBuilder:
     ) -> Mount:
         """Convert a `volumeMounts` entry to a CRI mount, bind-mounting its `subPath` if any."""
         spec, name = container["volumeMounts"][index], volume["name"]
-        sub_path = volume_mount_sub_path(spec, context.environment)
+        variables = {**context.environment, **mount_variables(annotations_of(pod))}
+        sub_path = volume_mount_sub_path(spec, variables)
         mount = Mount(
             path="/" + spec["mountPath"].removeprefix("/"),
             source="",
@@ -130,6 +133,10 @@ class ContainerMountBuilder:
             image = await self._images.ensure_volume_image(pod, container["name"], volume["image"])
             return replace(mount, image=image, image_sub_path=sub_path)
         source, persistent = await self._resolve_volume(pod, volume)
+        # Whoever may have a `hostPath` has the node, so this grants nothing more.
+        if "hostPath" in volume and (allowed := devices_of(annotations_of(pod)).get(mount.path)):
+            allowed = allowed.replace("w", "") if mount.is_read_only else allowed
+            return replace(mount, source=str(source), is_device=True, device_permissions=allowed)
         if allows_selinux_relabel(volume, persistent) and supports_selinux_labels(source):
             mount = replace(mount, needs_relabel=True)
         async with AsyncExitStack() as held:
@@ -158,12 +165,21 @@ class ContainerMountBuilder:
         path = container.get("terminationMessagePath", "/dev/termination-log")
         hosts, content = pod_directory / "hosts", pod_etc_hosts_content(pod, self._cluster_domain)
         # Write only on a change: running containers of the pod may be reading the file.
-        if not hosts.exists() or hosts.read_text("utf-8", "replace") != content:
+        if not path_exists(hosts) or hosts.read_text("utf-8", "replace") != content:
             hosts.write_text(content)
             hosts.chmod(0o644)
+        # Unlike the kubelet, Docker includes `/etc/hosts` in a read-only root.
+        has_read_only_root = container.get("securityContext", {}).get("readOnlyRootFilesystem")
+        is_read_only = bool(has_read_only_root) and restarts_in_place(pod)
+        relabels = is_selinux_enabled()
         return [
-            Mount(path=target, source=str(source), needs_relabel=is_selinux_enabled())
-            for target, source in ((path, message), ("/etc/hosts", hosts))
+            Mount(path=path, source=str(message), needs_relabel=relabels),
+            Mount(
+                path="/etc/hosts",
+                source=str(hosts),
+                is_read_only=is_read_only,
+                needs_relabel=relabels,
+            ),
         ]
 
 

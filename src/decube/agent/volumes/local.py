@@ -1,7 +1,8 @@
 """Reconciles the directories of the built-in local-path provisioner with their PersistentVolumes.
 
 `kube/local_volumes.py` describes the protocol. A directory without a PersistentVolume is an
-orphan: it is reported, and stays until an administrator adopts or removes it.
+orphan: it is reported, and stays until an administrator adopts or removes it. A deleted volume goes
+to the trash (`trash.py`), and returns from there if a PersistentVolume asks for it.
 
 A volume of an older release has no state that tells an unused one from one whose files are lost. It
 counts as unused only if this node's storage has not changed since the volume was created.
@@ -10,9 +11,6 @@ counts as unused only if this node's storage has not changed since the volume wa
 from __future__ import annotations
 
 import asyncio
-import errno
-import re
-import shutil
 from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -21,16 +19,21 @@ from weakref import WeakValueDictionary
 import msgspec
 from msgspec.structs import replace
 
-from decube.agent.mounts import mount_points_below
+from decube.agent.disk_images.reports import report_on
+from decube.agent.disk_images.support import find_obstacle
 from decube.agent.node_state.problems import ORPHANED_VOLUMES, VOLUMES_DEGRADED, NodeProblemType
 from decube.agent.references import PodConfigError
+from decube.agent.volumes.directories import LocalVolumeDirectoryStore
+from decube.agent.volumes.trash import VolumeTrash
 from decube.client.kubernetes.informer import Informer, SharedInformer
 from decube.kit.errors import Conflict, DecubeError, NotFound, system_reason
-from decube.kit.files import replace_file_durably, sync_directory
 from decube.kit.tasks import wait_at_most
+from decube.kube.deleted_volumes import DELETED_COUNT
+from decube.kube.deleted_volumes.deletions import claim_deletion_of, keep_s_of_volume
 from decube.kube.kinds import NODES, PERSISTENT_VOLUMES
 from decube.kube.local_volumes import (
     GENERATION,
+    MOVING,
     NODE_LABEL,
     ORPHANS,
     STATE,
@@ -45,13 +48,19 @@ from decube.kube.local_volumes import (
     to_on_disk_volume_record,
     volume_directory_state,
 )
+from decube.kube.metadata import annotations_of
+from decube.kube.volume_kinds import is_disk_image, limit_bytes_of
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
     from pathlib import Path
 
+    from decube.agent.events import NodeEventRecorder
     from decube.agent.node_state.problems import NodeProblemTracker
     from decube.client.kubernetes.client import KubernetesClient
+    from decube.kit.clock import Clock
     from decube.kube.api import Node, PersistentVolume
+    from decube.kube.metadata import ObjectKey
 
 _SCAN_INTERVAL_S: Final = 10.0
 _CONFLICTS_MAX: Final = 5
@@ -62,32 +71,37 @@ _MISSING: Final = NodeProblemType(VOLUMES_DEGRADED, "VolumeDirectoryMissing")
 _FAILED: Final = NodeProblemType(VOLUMES_DEGRADED, "VolumeDirectoryFailed")
 _MISSING_REMEDY: Final = "put the files back, or start empty with `decube volumes recreate NAME`"
 _ORPHAN_REMEDY: Final = "see `decube volumes list`, then `adopt` or `remove`"
-_VOLUME_NAME: Final = re.compile(r"[a-z0-9]([-.a-z0-9]*[a-z0-9])?")
-"""Excludes `lost+found` and directories that are being deleted."""
-_DELETED_PREFIX: Final = ".deleted-"
 
 
 class LocalPathVolumeManager:
     """Creates, deletes and reports the directories of this node's local-path PersistentVolumes."""
 
-    def __init__(
-        self, api: KubernetesClient, node: str, directory: Path, problems: NodeProblemTracker
+    def __init__(  # noqa: PLR0913 - its dependencies
+        self,
+        api: KubernetesClient,
+        node: str,
+        directory: Path,
+        problems: NodeProblemTracker,
+        *,
+        events: NodeEventRecorder,
+        clock: Clock,
     ) -> None:
         self._api = api
         self._node = node
-        self._storage = LocalVolumeDirectoryStore(directory)
+        self.storage = LocalVolumeDirectoryStore(directory)
         self._problems = problems
         self._informer = Informer(
             api, PERSISTENT_VOLUMES, {"labelSelector": f"{NODE_LABEL}={node}"}
         )
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._dirty: set[str] = set()
-        self._changed = asyncio.Event()
+        self._changed, self._has_listed = asyncio.Event(), asyncio.Event()
+        self.trash = VolumeTrash(self.storage, events, clock, self._changed.set)
         self._orphans: dict[str, OnDiskVolumeRecord] = {}
         self._missing: dict[str, str] = {}
         self._failures: dict[str, str] = {}
         self._used_older_volumes: set[str] = set()
-        """Those with a directory since this process started: an older server rejects reports."""
+        """Those with a directory since this process started, in case their report fails."""
 
     async def prepare_volume_for_pod(self, name: str, pod_uid: str) -> bool:
         """Record that a pod uses a volume, and create its directory on first use.
@@ -106,40 +120,61 @@ class LocalPathVolumeManager:
         is_created = not existed and self.volume_directory_exists(name)
         return is_created and name in self._used_older_volumes
 
+    @property
+    def watched_volumes(self) -> Mapping[ObjectKey, PersistentVolume]:
+        """The PersistentVolumes of this node, as far as the servers have sent them."""
+        return self._informer.objects
+
     def volume_directory_exists(self, name: str) -> bool:
-        """Return whether the directory of a volume exists."""
-        return self._storage.path(name).is_dir()
+        """Return whether a volume has a directory, or a disk image."""
+        return self.storage.exists(name)
 
     def existing_volume_directory(self, name: str) -> Path:
-        """Return the directory of a volume. Raises `PodConfigError` if it is missing."""
-        path = self._storage.path(name)
+        """Return a volume's directory. Raises `PodConfigError` if it is missing or unmounted."""
+        path = self.storage.path(name)
         if not self.volume_directory_exists(name):
             remedy = _MISSING_REMEDY.replace("NAME", name)
             raise PodConfigError(f"the directory {path} of the volume is missing: {remedy}")
-        return path
+        if not self.storage.images.is_image(name):
+            return path
+        try:
+            return path.resolve(strict=True)
+        except OSError as error:
+            message = f"the disk image of the volume {name} is not mounted: see `decube why`"
+            raise PodConfigError(message) from error
+
+    def volumes(self) -> list[PersistentVolume]:
+        """Return the PersistentVolumes of this node, as last seen."""
+        return list(self._informer.objects.values())
+
+    def reconcile_soon(self, name: str) -> None:
+        """Look at a volume again, because something has changed on the disk."""
+        self._dirty.add(name)
+        self._changed.set()
 
     async def run(self, nodes: SharedInformer[Node]) -> None:
         """Reconcile the directories of local volumes until cancelled. Raises `Unauthenticated`."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._watch_persistent_volumes(), name="watched-volumes")
-            await self._changed.wait()
+            tasks.create_task(self.trash.run(), name="deleted-volumes")
+            await self._rescan_trash()  # Space may be needed while no server responds.
+            await self._has_listed.wait()
             while True:
                 self._changed.clear()
                 await self._reconcile_changed_volumes()
                 with suppress(DecubeError):  # The next pass retries.
-                    await self._annotate_node_with_orphaned_volumes(
-                        nodes.objects.get(("", self._node))
-                    )
+                    await self._annotate_node(nodes.objects.get(("", self._node)))
                 await wait_at_most(self._changed.wait(), _SCAN_INTERVAL_S)
 
     async def _watch_persistent_volumes(self) -> None:
         async for changes in self._informer.changes():
             self._dirty.update(name for (_, name), _ in changes)
+            self._has_listed.set()
             self._changed.set()
 
     async def _reconcile_changed_volumes(self) -> None:
         """Reconcile the PersistentVolumes that have changed or disagree with their directories."""
-        on_disk = await asyncio.to_thread(self._storage.volume_names)
+        on_disk = await asyncio.to_thread(self.storage.volume_names)
         volumes = self._informer.objects.items()
         present = {
             name
@@ -148,6 +183,7 @@ class LocalPathVolumeManager:
         }
         dirty = self._dirty | (on_disk ^ (present | self._orphans.keys()))
         self._dirty, self._failures = set(), {}
+        await self._rescan_trash()
         for name in sorted(dirty):
             try:
                 await self._reconcile_volume(name)
@@ -157,7 +193,7 @@ class LocalPathVolumeManager:
                 self._dirty.add(name)
                 self._failures[name] = system_reason(error)
         try:
-            await asyncio.to_thread(self._storage.purge_deleted_volume_directories)
+            await asyncio.to_thread(self.storage.purge_deleted_volume_directories)
         except OSError as error:
             self._failures[str(error.filename)] = f"cannot be deleted: {system_reason(error)}"
         claims = {
@@ -169,6 +205,13 @@ class LocalPathVolumeManager:
             _MISSING, self._missing, _MISSING_REMEDY
         )
         self._problems.report_or_clear_problem_with_details(_FAILED, self._failures)
+
+    async def _rescan_trash(self) -> None:
+        try:
+            await self.trash.rescan()
+        except OSError as error:
+            self._failures[str(error.filename)] = system_reason(error)
+        self._failures |= self.trash.failures
 
     async def _reconcile_volume(self, name: str, pod_uid: str = "") -> None:
         """Fetch a PersistentVolume from the API server, and reconcile its local directory."""
@@ -196,7 +239,9 @@ class LocalPathVolumeManager:
     async def _sync_volume_directory(
         self, name: str, volume: PersistentVolume | None, pod_uid: str
     ) -> None:
-        storage = self._storage
+        storage = self.storage
+        if volume is not None and not self.volume_directory_exists(name):
+            await self._take_back_from_trash(name, volume)
         exists, record = self.volume_directory_exists(name), storage.read_volume_metadata(name)
         self._orphans.pop(name, None)
         self._missing.pop(name, None)
@@ -211,12 +256,13 @@ class LocalPathVolumeManager:
         if predates_directory_states(volume) and (exists or plan.record is not None):
             self._used_older_volumes.add(name)
         if plan.state == VolumeDirectoryState.DELETED:
-            await asyncio.to_thread(storage.remove, name)
+            await self._delete_directory(name, volume, record)
         elif plan.state == VolumeDirectoryState.PRESENT and not exists:
-            await asyncio.to_thread(storage.create, name)
+            await self._create_volume(name, volume)
         elif plan.state == VolumeDirectoryState.MISSING:
             self._missing[name] = f"{storage.path(name)} is missing"
         metadata, annotations = volume["metadata"], plan.annotations()
+        annotations |= await self._mount_and_grow(name, volume)
         if not annotations.items() <= metadata["annotations"].items():
             patch = {"resourceVersion": metadata["resourceVersion"], "annotations": annotations}
             await self._api.patch(PERSISTENT_VOLUMES, "", name, {"metadata": patch})
@@ -224,21 +270,83 @@ class LocalPathVolumeManager:
         if plan.record is not None and plan.record != record:
             await asyncio.to_thread(storage.save_volume_metadata, name, plan.record)
 
+    async def _create_volume(self, name: str, volume: PersistentVolume) -> None:
+        """Create an empty volume. The monitor of disk images reports a directory in their place."""
+        storage = self.storage
+        if is_disk_image(volume) and not await asyncio.to_thread(find_obstacle):
+            path, limit_bytes = storage.path(name), limit_bytes_of(volume)
+            await asyncio.to_thread(storage.images.create, path, limit_bytes)
+        else:
+            await asyncio.to_thread(storage.create, name)
+
+    async def _mount_and_grow(self, name: str, volume: PersistentVolume) -> dict[str, str]:
+        """Give a disk image the size that its volume has, and return the annotations to report."""
+        images = self.storage.images
+        is_kept = self.volume_directory_exists(name) and not is_local_pv_data_deletion_requested(
+            volume
+        )
+        if not is_kept or not images.is_image(name):
+            return {}
+        await asyncio.to_thread(images.mount, name)
+        try:
+            if is_disk_image(volume):
+                await asyncio.to_thread(images.grow, name, limit_bytes_of(volume))
+        except OSError as error:  # Its pods start all the same.
+            self._dirty.add(name)
+            self._failures[name] = f"cannot grow: {system_reason(error)}"
+            return {}
+        return report_on(images, volume)
+
+    async def _take_back_from_trash(self, name: str, volume: PersistentVolume) -> None:
+        """Return a deleted directory to its volume: after an undelete, or a restore of the store.
+
+        A request to erase it takes it back too, so that its generation is checked.
+        """
+        if not is_local_pv_data_deletion_requested(volume) or not _keep_s(volume):
+            await self.trash.rescan()  # A pod can ask before the first scan.
+            await self.trash.take_back(name)
+
+    async def _delete_directory(
+        self, name: str, volume: PersistentVolume, record: OnDiskVolumeRecord | None
+    ) -> None:
+        keep_s = _keep_s(volume)
+        if not keep_s or not self.volume_directory_exists(name):
+            await asyncio.to_thread(self.storage.remove, name)
+            return
+        last = replace(to_on_disk_volume_record(volume), pod_uid=record.pod_uid if record else "")
+        await self.trash.add(name, last, claim_deletion_of(volume), keep_s)
+        with suppress(DecubeError):  # Before the volume goes, so that it is always listed.
+            patch = {"metadata": {"annotations": {DELETED_COUNT: str(len(self.trash))}}}
+            await self._api.patch(NODES, "", self._node, patch)
+
     def _is_unused_older_volume(self, volume: PersistentVolume) -> bool:
         """Return whether a volume of an older release has never had a directory on this node."""
         metadata = volume["metadata"]
         if not predates_directory_states(volume) or metadata["name"] in self._used_older_volumes:
             return False
         created_s = datetime.fromisoformat(metadata["creationTimestamp"]).timestamp()
-        return self._storage.changed_before_start_s < created_s
+        return self.storage.changed_before_start_s < created_s
 
-    async def _annotate_node_with_orphaned_volumes(self, node: Node | None) -> None:
-        """List the directories that have no PersistentVolume in an annotation of the Node."""
+    async def _annotate_node(self, node: Node | None) -> None:
+        """List the orphans, and count the deleted volumes, in annotations of the Node."""
+        if node is None:
+            return
+        changes: dict[str, str | None] = {}
         listed = dict(sorted(self._orphans.items())[:_LISTED_ORPHANS_MAX])
-        if node is not None and orphaned_volume_directories(node) != listed:
-            encoded = msgspec.json.encode(listed).decode() if listed else None
-            patch = {"metadata": {"annotations": {ORPHANS: encoded}}}
-            await self._api.patch(NODES, "", self._node, patch)
+        if orphaned_volume_directories(node) != listed:
+            changes[ORPHANS] = msgspec.json.encode(listed).decode() if listed else None
+        count = str(len(self.trash)) if len(self.trash) else None
+        if annotations_of(node).get(DELETED_COUNT) != count:
+            changes[DELETED_COUNT] = count
+        if changes:
+            await self._api.patch(NODES, "", self._node, {"metadata": {"annotations": changes}})
+
+
+def _keep_s(volume: PersistentVolume) -> float:
+    """Return how long a volume stays in the trash. The copy of an unfinished move does not."""
+    was_bound = "uid" in (volume["spec"].get("claimRef") or {})
+    is_unused_copy = MOVING in annotations_of(volume) and not was_bound
+    return 0.0 if is_unused_copy else keep_s_of_volume(volume)
 
 
 class DesiredVolumeDirectoryState(NamedTuple):
@@ -302,75 +410,3 @@ def compute_desired_directory_state(
     return DesiredVolumeDirectoryState(
         VolumeDirectoryState.PRESENT, replace(current, generation=generation, pod_uid=pod_uid)
     )
-
-
-class LocalVolumeDirectoryStore:
-    """The directories of local-path PersistentVolumes. All methods block, and raise `OSError`.
-
-    In the agent's data directory, `storage/NAME/` holds the files of a volume, and
-    `storage-records/NAME.json` its `OnDiskVolumeRecord`.
-    """
-
-    def __init__(self, directory: Path) -> None:
-        self._volumes = directory / "storage"
-        self._records = directory / "storage-records"
-        for path in (self._volumes, self._records):
-            path.mkdir(parents=True, exist_ok=True)
-            path.chmod(0o700)
-        # If empty, it may be the mount point of an absent disk, which any pod may have used.
-        witnesses = [self._volumes] if self.volume_names() else [self._volumes, directory / "pods"]
-        self.changed_before_start_s = max(
-            path.stat().st_mtime for path in witnesses if path.exists()
-        )
-        """The latest time at which an earlier agent may have added or lost a directory."""
-
-    def path(self, name: str) -> Path:
-        """Return the directory of a volume."""
-        return self._volumes / name
-
-    def volume_names(self) -> set[str]:
-        """Return the names of the local volumes that have a directory on this node."""
-        paths = self._volumes.glob("*")
-        return {path.name for path in paths if _VOLUME_NAME.fullmatch(path.name) and path.is_dir()}
-
-    def create(self, name: str) -> None:
-        """Create the empty directory of a local volume."""
-        self._volumes.mkdir(mode=0o700, exist_ok=True)
-        self.path(name).mkdir()
-        self.path(name).chmod(0o777)  # Containers run as any user.
-        sync_directory(self._volumes)
-
-    def remove(self, name: str) -> None:
-        """Delete a volume's directory and metadata file. Symbolic links are not followed."""
-        path = self.path(name)
-        if path.is_symlink():
-            path.unlink()
-        elif mounts := mount_points_below(path):
-            raise OSError(errno.EBUSY, f"another file system is mounted at {mounts[0]}")
-        elif path.exists():
-            # Rename first, so that no pod finds a half-deleted volume after a crash.
-            path.rename(self._volumes / f"{_DELETED_PREFIX}{name}")
-        self._volume_metadata_file(name).unlink(missing_ok=True)
-        self.purge_deleted_volume_directories()
-
-    def purge_deleted_volume_directories(self) -> None:
-        """Delete the volume directories that were renamed for deletion."""
-        for path in self._volumes.glob(f"{_DELETED_PREFIX}*"):
-            shutil.rmtree(path)
-
-    def read_volume_metadata(self, name: str) -> OnDiskVolumeRecord | None:
-        """Return the saved metadata of a local volume, None if it is missing or unreadable."""
-        try:
-            return msgspec.json.decode(
-                self._volume_metadata_file(name).read_bytes(), type=OnDiskVolumeRecord
-            )
-        except (FileNotFoundError, msgspec.DecodeError):
-            return None
-
-    def save_volume_metadata(self, name: str, record: OnDiskVolumeRecord) -> None:
-        """Replace the metadata file of a local volume."""
-        self._records.mkdir(mode=0o700, exist_ok=True)
-        replace_file_durably(self._volume_metadata_file(name), msgspec.json.encode(record))
-
-    def _volume_metadata_file(self, name: str) -> Path:
-        return self._records / f"{name}.json"

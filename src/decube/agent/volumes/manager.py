@@ -37,19 +37,23 @@ from decube.agent.volumes.sources import (
     volumes_not_set_up_with_sandbox,
 )
 from decube.kit.errors import DecubeError, Internal, Unavailable, system_reason
+from decube.kit.presence import path_exists
 from decube.kube.kinds import NODES
 from decube.kube.local_volumes import MOVING, is_local_path_volume
 from decube.kube.metadata import annotations_of, name_of, namespace_of, uid_of
 from decube.kube.pods import all_containers, pvc_name_of_pod_volume
+from decube.kube.volume_kinds import VolumeKind, kind_of
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from decube.agent.csi.mounter import CsiMounter
     from decube.agent.events import NodeEventRecorder
     from decube.agent.references import ClaimWithBoundVolume
     from decube.agent.runtime.images import ImageManager
     from decube.agent.volumes.local import LocalPathVolumeManager
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.containers.types import Mount
+    from decube.cri.types import Mount
     from decube.kit.clock import Clock
     from decube.kube.api import Container, PersistentVolume, Pod, Volume
 
@@ -64,6 +68,8 @@ class MountedClaim(NamedTuple):
 
     path: Path
     plugin: str
+    limited_by: Path | None = None
+    """A path on the file system whose free space limits it, if that is not its own."""
 
 
 class VolumeManager:
@@ -303,11 +309,11 @@ class VolumeManager:
     async def _resolve_volume(
         self, pod: Pod, volume: Volume
     ) -> tuple[Path, PersistentVolume | None]:
-        path = await self._resolve_volume_host_path(pod, volume)
+        path = await self.resolve_volume_host_path(pod, volume)
         claim = pvc_name_of_pod_volume(pod, volume) or ""
         return path, self._claims.get(uid_of(pod), {}).get(claim)
 
-    async def _resolve_volume_host_path(self, pod: Pod, volume: Volume) -> Path:
+    async def resolve_volume_host_path(self, pod: Pod, volume: Volume) -> Path:
         """Return the host path of a volume. Raises `PodConfigError`."""
         if "hostPath" in volume:
             return Path(volume["hostPath"]["path"])
@@ -361,7 +367,9 @@ class VolumeManager:
             persistent, path := self._ensure_node_local_pv_path(persistent)
         ):
             path = self.pod_volume_directory(pod, volume["name"])
-        return MountedClaim(path, "kubernetes.io/local-volume")
+        is_growing = is_local_path_volume(persistent) and kind_of(persistent) == VolumeKind.GROWING
+        disk = self._local.storage.root if is_growing else None
+        return MountedClaim(path, "kubernetes.io/local-volume", disk)
 
     def _ensure_node_local_pv_path(self, volume: PersistentVolume) -> Path:
         """Return the path of a local-path, `local` or `hostPath` PV. Raises `PodConfigError`."""
@@ -369,7 +377,7 @@ class VolumeManager:
         if is_local_path_volume(volume):
             return self._local.existing_volume_directory(name)
         if local := spec.get("local"):
-            if not (path := Path(local["path"])).exists():  # The runtime would create it empty.
+            if not path_exists(path := Path(local["path"])):  # The runtime would create it empty.
                 raise PodConfigError(f'volume {name}: path "{path}" does not exist')
             return path
         if host_path := spec.get("hostPath"):
@@ -378,6 +386,10 @@ class VolumeManager:
         raise PodConfigError(
             f"volume {name}: this node supports only the kinds csi, nfs, local and hostPath"
         )
+
+    async def run_file_operation[T](self, pod: Pod, change: Callable[[], T]) -> T:
+        """Run a blocking operation for which `tear_down` waits. Raises `DecubeError`."""
+        return await self._directories.run_file_operation_in_thread(uid_of(pod), change)
 
     def pod_directory(self, pod: Pod) -> Path:
         """Return the directory of a pod, which `tear_down` removes."""

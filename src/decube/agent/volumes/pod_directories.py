@@ -15,11 +15,11 @@ delete the files of a persistent volume with the pod's directory.
 from __future__ import annotations
 
 import asyncio
-import shutil
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from decube.agent.mounts import unmount_all_below
+from decube.agent.tree_removal import remove_tree
 from decube.kit.errors import Internal, system_reason
 from decube.kit.tasks import run_in_network_thread
 
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-T = TypeVar("T")
 _PODS: Final = "pods"
 _SUB_PATHS: Final = "volume-subpaths"
 _ROOTS: Final = (_SUB_PATHS, _PODS)
@@ -61,7 +60,7 @@ class PodDirectoryStore:
         """Return where the `subPath` of one of a container's `volumeMounts` is bind-mounted."""
         return self._data / _SUB_PATHS / uid / container / str(index)
 
-    async def run_file_operation_in_thread(self, uid: str, change: Callable[[], T]) -> T:
+    async def run_file_operation_in_thread[T](self, uid: str, change: Callable[[], T]) -> T:
         """Run a blocking operation on a pod's files or mounts in a thread. Raises `Internal`.
 
         The operation outlives a cancellation, and `unmount_pod_volumes` waits for it. It has a
@@ -105,4 +104,4 @@ def list_pod_directories(data_directory: Path) -> list[Path]:
 def remove_pod_directory(directory: Path) -> None:
     """Remove a pod's directory, but no file of a filesystem mounted in it. Raises `OSError`."""
     unmount_all_below(directory)
-    shutil.rmtree(directory, ignore_errors=True)
+    remove_tree(directory, ignore_errors=True)

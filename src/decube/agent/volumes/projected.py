@@ -21,6 +21,7 @@ from decube.agent.fs_group import pod_fs_group
 from decube.agent.references import PodConfigError, PodReferencedObjectReader
 from decube.agent.runtime.environment import resolve_pod_field_ref, resolve_resource_field_ref
 from decube.agent.runtime.security_context import common_run_as_user
+from decube.kit.presence import file_exists, path_exists
 from decube.kube.kinds import CLUSTER_TRUST_BUNDLES, CONFIG_MAPS, SECRETS
 from decube.kube.metadata import namespace_of
 from decube.model.selector import read_selector
@@ -307,7 +308,7 @@ def write_volume_files_atomically(
 
 def is_volume_populated(directory: Path) -> bool:
     """Return whether the files of a volume have been written to a directory."""
-    return (directory / _DATA_LINK).exists()
+    return path_exists(directory / _DATA_LINK)
 
 
 def read_volume_file(directory: Path, name: str) -> bytes:
@@ -332,5 +333,7 @@ def _read_volume_files(directory: Path) -> dict[str, bytes] | None:
     if not is_volume_populated(directory):
         return None
     return {
-        str(path.relative_to(data)): path.read_bytes() for path in data.rglob("*") if path.is_file()
+        str(path.relative_to(data)): path.read_bytes()
+        for path in data.rglob("*")
+        if file_exists(path)
     }

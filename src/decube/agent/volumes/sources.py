@@ -13,6 +13,7 @@ from decube.agent.mounts import mount_hugetlbfs, mount_tmpfs
 from decube.agent.references import PodConfigError
 from decube.agent.runtime.resources import pod_cgroup_resources
 from decube.agent.volumes.projected import is_atomic_writer_volume
+from decube.kit.presence import directory_exists, path_exists
 from decube.kube.local_volumes import is_local_path_volume
 from decube.kube.metadata import annotations_of, labels_of, name_of, namespace_of
 from decube.kube.node_affinity import NodeSelectorMatcher
@@ -24,8 +25,8 @@ from decube.kube.volumes import BETA_MOUNT_OPTIONS, is_claim_owned_by_pod
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
-    from decube.containers.features import RuntimeFeatures
-    from decube.containers.types import Mount
+    from decube.cri.features import RuntimeFeatures
+    from decube.cri.types import Mount
     from decube.kube.api import (
         Container,
         EphemeralContainer,
@@ -166,7 +167,7 @@ def create_nested_mount_points(outer: Mount, mounts: Iterable[Mount]) -> None:
         mount_point = Path(outer.source, path.relative_to(root))
         if not os.path.lexists(mount_point):
             mount_point.parent.mkdir(parents=True, exist_ok=True)
-            if mount.image or Path(mount.source).is_dir():
+            if mount.image or directory_exists(Path(mount.source)):
                 mount_point.mkdir()
             else:
                 mount_point.touch()
@@ -224,15 +225,15 @@ def ensure_host_path(source: HostPathVolumeSource) -> None:
     path, path_type = Path(source["path"]), source.get("type", "")
     if not path_type:
         # Without a `type`, a missing directory is created, as container runtimes do.
-        if not path.exists():
+        if not path_exists(path):
             path.mkdir(parents=True)
         return
-    if not path.exists():
+    if not path_exists(path):
         if path_type == "DirectoryOrCreate":
             path.mkdir(mode=0o755, parents=True)
         elif path_type == "FileOrCreate":
             path.touch(mode=0o644)
-    if not path.exists() or not _HOST_PATH_CHECKS[path_type](path.stat().st_mode):
+    if not path_exists(path) or not _HOST_PATH_CHECKS[path_type](path.stat().st_mode):
         raise PodConfigError(f"hostPath type check failed: {path} is not a {path_type}")
 
 

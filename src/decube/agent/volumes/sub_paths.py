@@ -19,6 +19,7 @@ from decube.agent.mounts import bind_mount_file_descriptor, unmount_all_below
 from decube.agent.references import PodConfigError
 from decube.agent.runtime.environment import expand_variables
 from decube.kit.errors import system_reason
+from decube.kit.presence import directory_exists
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -101,7 +102,7 @@ def _recreate_empty_mount_point(target: Path, *, is_directory: bool) -> None:
     """Recreate a `subPath` mount point as an empty file or directory, to match its source."""
     target.parent.mkdir(parents=True, exist_ok=True)
     unmount_all_below(target)
-    if target.is_dir():
+    if directory_exists(target):
         target.rmdir()
     target.unlink(missing_ok=True)
     if is_directory:

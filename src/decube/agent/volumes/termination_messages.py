@@ -7,7 +7,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.agent.runtime.logs import offset_of_last_lines
-from decube.containers.logs import parse_log_line
+from decube.cri.logs import parse_log_line
+from decube.kit.presence import path_exists
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -31,7 +32,7 @@ def create_termination_message_file(pod_directory: Path, container: str, attempt
 def termination_message_from_file(pod_directory: Path, container: str, attempt: int) -> str:
     """Return the last 4 KiB of a container instance's `terminationMessagePath`."""
     path = _termination_message_path(pod_directory, container, attempt)
-    if not path.exists():  # The instances of earlier releases share one file.
+    if not path_exists(path):  # The instances of earlier releases share one file.
         path = path.with_name(container)
     with suppress(FileNotFoundError), path.open("rb") as file:
         file.seek(max(0, file.seek(0, os.SEEK_END) - _FILE_BYTES_MAX))

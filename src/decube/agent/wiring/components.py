@@ -6,9 +6,13 @@ from typing import TYPE_CHECKING
 
 from decube.agent.csi.mounter import CsiVolumePlugin
 from decube.agent.devices.activation import NodeDevices
+from decube.agent.disk_image_monitor import DiskImageMonitor
+from decube.agent.events import NodeEventRecorder
 from decube.agent.eviction import (
     NodePressureTracker,
 )
+from decube.agent.fencing.needs import FenceNeeds
+from decube.agent.full_disk.guard import FullDiskGuard
 from decube.agent.garbage_collection import ImageAndLogGarbageCollector
 from decube.agent.image_sources import ImageRegistryAndArchiveManager
 from decube.agent.kubelet_api.api import KubeletApi
@@ -37,7 +41,7 @@ if TYPE_CHECKING:
     from decube.agent.api_servers import ApiServerAddressTracker
     from decube.agent.options import AgentOptions
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.containers.client import ContainerRuntime
+    from decube.cri.client import ContainerRuntime
     from decube.kit.clock import Clock
     from decube.kube.api import Node
     from decube.model.cluster_networks import ClusterNetworks
@@ -79,12 +83,17 @@ class AgentComponents:
         )
         self.devices = NodeDevices(api, options, problems, clock)
         self.csi = CsiVolumePlugin(api, references, options, self.devices.register_plugin, clock)
-        self.local_volumes = LocalPathVolumeManager(api, options.name, options.data, problems)
+        events = NodeEventRecorder(api, clock, options.name)
+        self.local_volumes = LocalPathVolumeManager(
+            api, options.name, options.data, problems, events=events, clock=clock
+        )
+        self.pressure.can_purge = self.local_volumes.trash.can_purge
         self.image_sources = ImageRegistryAndArchiveManager(api, runtime, options, problems, clock)
         self.node = PodWorkerDependencies(
             api,
             runtime,
             clock,
+            events=events,
             references=references,
             policies=self.policies,
             host_ports=self.network.host_ports,
@@ -97,11 +106,35 @@ class AgentComponents:
             csi=self.csi.volumes,
             devices=self.devices,
             local=self.local_volumes,
+            fence_needs=self._fence_needs(runtime, runtime_name, events),
             image_sources=self.image_sources,
         )
         self._create_node_status_components(host)
         self.pods = PodManager(api, self.node, options.unsafe_sysctls, self.node_status.allocatable)
+        self._create_full_disk_guard()
         self.kubelet_api = KubeletApi(KubeletApiDataSources(self.node, self.pods, options))
+
+    def _fence_needs(
+        self, runtime: ContainerRuntime, runtime_name: str, events: NodeEventRecorder
+    ) -> FenceNeeds:
+        return FenceNeeds(
+            node=self.options.name,
+            runtime=runtime,
+            runtime_name=runtime_name,
+            servers=self.servers,
+            addresses=self.addresses,
+            problems=self.problems,
+            events=events,
+            clock=self.clock,
+            wake_worker=lambda uid: self.node.wake_worker(uid),  # noqa: PLW0108 - it is set later
+        )
+
+    def _create_full_disk_guard(self) -> None:
+        remove_images = self.collector.remove_images_under_disk_pressure
+        self.full_disk = FullDiskGuard(self.options.data, self.pods, self.problems, remove_images)
+        self.disk_images = DiskImageMonitor(self.local_volumes, self.pods, self.problems)
+        self.pressure.full_disk = self.full_disk
+        self.node.require_unheld_volumes = self.full_disk.require_unheld_volumes
 
     def _create_host_components(self, runtime_version: str) -> NodeStatusBuilder:
         options = self.options
@@ -153,6 +186,7 @@ class AgentComponents:
         self.collector = ImageAndLogGarbageCollector(
             node.runtime, node.config, clock, node.events, self._images_exempt_from_gc
         )
+        node.prefetcher.on_present = self.collector.report_image
         self.nodes = _create_own_node_informer(api, host.name)
         self.node_status = NodeStatusUpdater(
             api,

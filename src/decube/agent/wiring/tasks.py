@@ -15,10 +15,13 @@ from decube.agent.eviction import (
     evict_pods_over_storage_limits,
     evict_pods_under_node_pressure,
 )
+from decube.agent.monitoring.loopback_listeners import report_loopback_listeners
 from decube.agent.network.cni_monitor import CniMonitor
 from decube.agent.node_services.manager import DnsAndApiProxyManager
 from decube.agent.node_shutdown import NodeShutdownManager
 from decube.agent.node_state.problems import AGENT_DEGRADED, NodeProblemType
+from decube.agent.replicas.activation import NodeReplicas
+from decube.agent.replicas.context import ReplicaContext
 from decube.agent.resource_metrics import report_resource_usage_periodically
 from decube.agent.streams.server import PodStreamingServer
 from decube.agent.usage_history import UsageHistoryRecorder
@@ -26,6 +29,7 @@ from decube.kit.process.installed_package import installed_package
 from decube.kit.process.memory import (
     release_free_memory,
 )
+from decube.kube.replicated_volumes import copy_node_of
 from decube.model.problems import PACKAGE_REPLACED
 
 if TYPE_CHECKING:
@@ -54,7 +58,9 @@ def background_tasks(
     options, servers, services = agent.options, agent.servers, agent.services
     node = agent.node
     pods = agent.pods.list_admitted_pods
-    backups = NodeBackups(options.data, node.runtime, pods, agent.pods.find_pods_that_may_write)
+    find_writers = agent.pods.find_pods_that_may_write
+    backups = NodeBackups(options.data, node.runtime, pods, find_writers, node.pauses, node.trash)
+    replicas = NodeReplicas(_replica_context(agent))
     cni = CniMonitor(options, node.config.networks, agent.problems, pods)
     return {
         "reservation": partial(agent.reservation.run, node.runtime, pods, agent.clock),
@@ -67,9 +73,7 @@ def background_tasks(
         "servers": partial(servers.run, services),
         "events": node.events.run,
         "pods": agent.pods.run,
-        "shutdown": NodeShutdownManager(
-            agent.pods, agent.node_status, node.events, options.shutdown_grace_period_s
-        ).run,
+        "shutdown": _shutdown_manager(agent).run,
         "eviction": partial(
             evict_pods_under_node_pressure,
             node,
@@ -81,9 +85,11 @@ def background_tasks(
         "memory": partial(_malloc_trim_periodically, agent.clock),
         "package": partial(installed_package().watch, partial(_report_package_problem, agent)),
         "streams": PodStreamingServer(
-            servers, node, agent.kubelet_api, backups, agent.watches.reconnection_jitter_s
+            servers, node, agent.kubelet_api, backups, replicas, agent.watches.reconnection_jitter_s
         ).run,
         "backups": backups.run,
+        "replicas": replicas.run,
+        "volume-snapshots": partial(backups.report_snapshots, agent.api, agent.nodes),
         "devices": agent.devices.run,
         **_storage_tasks(agent),
         **_image_tasks(agent),
@@ -92,10 +98,40 @@ def background_tasks(
     }
 
 
+def _shutdown_manager(agent: AgentComponents) -> NodeShutdownManager:
+    manager = NodeShutdownManager(
+        agent.pods,
+        agent.node_status,
+        agent.node.events,
+        agent.options.shutdown_grace_period_s,
+        agent.network.has_ready_peers,
+    )
+    manager.has_replicated_volumes = lambda: any(
+        copy_node_of(volume) and volume.get("status", {}).get("phase") == "Bound"
+        for volume in agent.local_volumes.volumes()
+    )
+    return manager
+
+
+def _replica_context(agent: AgentComponents) -> ReplicaContext:
+    return ReplicaContext(
+        api=agent.api,
+        data=agent.options.data.absolute(),
+        local=agent.local_volumes,
+        pauses=agent.node.pauses,
+        list_pods=agent.pods.list_admitted_pods,
+        find_writers=agent.pods.find_pods_that_may_write,
+        is_fenced=agent.node.fences.covers,
+    )
+
+
 def _storage_tasks(agent: AgentComponents) -> dict[str, Loop]:
     return {
         "volumes": agent.node.volumes.run,
         "local-volumes": partial(agent.local_volumes.run, agent.nodes),
+        "disk-images": agent.disk_images.run,
+        "full-disk": agent.full_disk.run,
+        "unnamed-volumes": agent.node.unnamed_volumes.run,
         "csi": agent.csi.run,
     }
 
@@ -125,6 +161,14 @@ def _monitoring_tasks(agent: AgentComponents) -> dict[str, Loop]:
             agent.api,
             agent.servers,
             lambda: 2 * agent.watches.reconnection_jitter_s(),
+        ),
+        "loopback-listeners": partial(
+            report_loopback_listeners,
+            agent.node.runtime,
+            agent.pods.list_admitted_pods,
+            lambda: agent.services.services.objects.values(),  # noqa: PLW0108 - a list replaces them
+            agent.node.events,
+            agent.clock,
         ),
         "disk-usage": history.measure_disks_periodically,
         "last-logs": partial(agent.node.last_logs.outbox.run, agent.api, agent.servers),
@@ -157,6 +201,9 @@ def _network_tasks(
             agent.network.host_ports.list_mappings,
         ),
         "virtual-addresses": partial(_hold_virtual_addresses, agent, reserved),
+        "fences": partial(agent.node.fences.run, agent.nodes),
+        "witness": partial(_watch_peers, agent),
+        "connection-resets": partial(_reset_connections_to_lost_pods, agent),
         "network": partial(
             agent.network.run,
             node_services,
@@ -183,6 +230,21 @@ async def _hold_virtual_addresses(agent: AgentComponents, reserved: ReservedAddr
     )
     servers, services, nodes = agent.servers.addresses, agent.services, agent.nodes
     await manager.VirtualAddressManager(context, reserved, servers, services, nodes).run()
+
+
+async def _watch_peers(agent: AgentComponents) -> None:
+    routes, report = agent.network.routes, agent.node_status.report_silent_peers
+    await routes.wait_for_peers_change({})
+    from decube.agent.network.silence.witness import Witness  # noqa: PLC0415 - optional
+
+    await Witness(agent.options.name, routes, agent.servers.addresses, report, agent.clock).run()
+
+
+async def _reset_connections_to_lost_pods(agent: AgentComponents) -> None:
+    await agent.network.routes.wait_for_peers_change({})
+    from decube.agent.network.silence.resets import ConnectionResetter  # noqa: PLC0415 - optional
+
+    await ConnectionResetter(agent.network.routes, agent.services.slices, agent.problems).run()
 
 
 async def _malloc_trim_periodically(clock: Clock) -> None:

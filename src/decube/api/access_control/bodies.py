@@ -38,13 +38,15 @@ class TokenCreation(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     """A token to create: for a user, or for an executor or service with that name.
 
     `labels` are granted to an executor. From then on, no executor can claim them itself.
+    With 0 as `expires_in_seconds` it never expires. The default is `access.token_ttl` for a user,
+    and else 0.
     """
 
     name: str
     kind: TokenKind = "user"
     groups: tuple[str, ...] = ()
     note: str = ""
-    expires_in_seconds: int = 0
+    expires_in_seconds: int | None = None
     labels: dict[str, str] = {}
 
 
@@ -109,6 +111,12 @@ class AllowedList(msgspec.Struct, frozen=True):
     """The subjects that may do something."""
 
     subjects: list[Allowed]
+
+
+class GrantPreview(msgspec.Struct, frozen=True):
+    """How a role would amount to root on the nodes, or "" if no such way is known."""
+
+    root_on_nodes: str
 
 
 class Granted(msgspec.Struct, frozen=True):

@@ -88,6 +88,8 @@ class AccessPart(Part):
         switch = AccessSwitch(control, tokens, self._backend, self._exposure, self._mode)
         policies = Policies(self.role_store, self._unreadable, control)
         return RestRoutes(
-            AccessRoutes(switch, tokens, SignedTokens(control), AccessReviews(control)),
+            AccessRoutes(
+                switch, tokens, SignedTokens(control), AccessReviews(self._store, control)
+            ),
             *policy_endpoints(policies, control),
         )

@@ -18,10 +18,11 @@ from decube.access.authorization.kinds import (
 )
 from decube.access.authorization.root_on_nodes import find_way_to_root
 from decube.access.authorization.types import ClusterRole, ClusterRoleBinding, RoleBinding, RoleRef
+from decube.access.authorization.withdrawal import only_withdraws
 from decube.kit.clock import SystemClock
-from decube.kit.errors import AlreadyExists, Invalid
+from decube.kit.errors import AlreadyExists, Invalid, NotFound
 from decube.kit.ids import RandomIds
-from decube.objects.objects import Objects
+from decube.objects.objects import NO_COMPANIONS, WITHDRAWAL, Objects
 from decube.objects.pagination import ListQuery, Page
 from decube.store.types import RangeRequest
 
@@ -92,12 +93,13 @@ class Policies:
             return stored if changed == stored else changed
 
         authorizer.check_write(user, item)
+        companions = WITHDRAWAL if await _is_withdrawal(objects, item) else NO_COMPANIONS
         try:
-            written = await objects.create(item)
+            written = await objects.create(item, companions=companions)
         except AlreadyExists:
             is_new = False
             name, namespace = item.metadata.name, item.metadata.namespace
-            written = await objects.update(namespace, name, apply_changes)
+            written = await objects.update(namespace, name, apply_changes, companions=companions)
         if isinstance(item, ClusterRole):
             _warn_of_invalid_selector_labels(item)
         await authorizer.policies.wait_until_seen(written)
@@ -117,6 +119,11 @@ class Policies:
         authorizer = await self._control.authorization()
         grants = Grants(self._store, authorizer, self._unreadable)
         await grants.grant(user, role, subject, namespace)
+        return await self.find_way_to_root(role, namespace)
+
+    async def find_way_to_root(self, role: str, namespace: str) -> str:
+        """Return how a ClusterRole in a namespace leads to root on the nodes, or ""."""
+        authorizer = await self._control.authorization()
         return await find_way_to_root(
             self._store, authorizer, RoleRef("ClusterRole", role), namespace
         )
@@ -126,6 +133,14 @@ class Policies:
         authorizer = await self._control.authorization()
         grants = Grants(self._store, authorizer, self._unreadable)
         return await grants.revoke(role, subject, namespace)
+
+
+async def _is_withdrawal(objects: Objects[Any], item: AnyRole | AnyBinding) -> bool:
+    """Return whether an object only narrows the stored one, which a full store accepts."""
+    try:
+        return only_withdraws(await objects.get(item.metadata.namespace, item.metadata.name), item)
+    except NotFound:
+        return False
 
 
 def _warn_of_invalid_selector_labels(role: ClusterRole) -> None:

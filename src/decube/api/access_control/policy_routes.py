@@ -15,6 +15,7 @@ from msgspec import UNSET
 from decube.access.authorization.types import GROUP, Subject
 from decube.api.access_control.bodies import (
     Granted,
+    GrantPreview,
     Policy,
     PolicyList,
     Revoked,
@@ -155,11 +156,15 @@ class _GrantRoutes:
 
     def endpoints(self) -> Iterator[Endpoint]:
         grant = partial(put, errors=(404, 409, *STORE_ERRORS))
+        preview = partial(get, errors=STORE_ERRORS)
         revoke = partial(delete, errors=(409, *STORE_ERRORS))
         path = f"{ROOT}/grants"
         to = partial(needs, resource="clusterrolebindings", group=GROUP)
         yield grant(path, to("create"), operation_id="grantEverywhere").bind(
             self.grant, namespace=""
+        )
+        yield preview(f"{path}/preview", to("create"), operation_id="previewGrantEverywhere").bind(
+            self.preview, namespace=""
         )
         yield revoke(path, to("delete"), operation_id="revokeEverywhere").bind(
             self.revoke, namespace=""
@@ -167,6 +172,9 @@ class _GrantRoutes:
         path = f"{ROOT}/namespaces/{{namespace}}/grants"
         to = partial(needs, resource="rolebindings", group=GROUP, namespace="path")
         yield grant(path, to("create"), operation_id="grantInNamespace").bind(self.grant)
+        yield preview(f"{path}/preview", to("create"), operation_id="previewGrantInNamespace").bind(
+            self.preview
+        )
         yield revoke(path, to("delete"), operation_id="revokeInNamespace").bind(self.revoke)
 
     async def grant(
@@ -186,6 +194,10 @@ class _GrantRoutes:
             acting_user(self._control, user_of(scope)), role, subject, namespace
         )
         return Granted(root_on_nodes=way_to_root or UNSET)
+
+    async def preview(self, *, role: RoleName = "", namespace: str) -> GrantPreview:
+        """Tell whether a role would amount to root on the nodes."""
+        return GrantPreview(await self._policies.find_way_to_root(role, namespace))
 
     async def revoke(
         self,

@@ -123,7 +123,7 @@ class AccessRoutes:
     @get(f"{ROOT}/user", needs("create", "selfsubjectreviews", group="authentication.k8s.io"))
     async def get_user(self, scope: Scope) -> Identity:
         """Get the user who sends the request."""
-        return self._reviews.identity(user_of(scope))
+        return await self._reviews.identity(user_of(scope))
 
     @get(
         f"{ROOT}/can-i",
@@ -265,6 +265,16 @@ class AccessRoutes:
         All servers reject it within a second. `deleted` is false if it did not exist.
         """
         return Deleted(await self._tokens.revoke(token_id))
+
+    @delete(f"{ROOT}/certificates", needs("delete", "tokens"), errors=STORE_ERRORS)
+    async def revoke_certificates(self, scope: Scope, *, user: UserName = "") -> Deleted:
+        """Revoke the client certificates and signed tokens that a user has so far.
+
+        That includes later certificates whose validity is backdated to before now. `deleted` is
+        false for the users of the cluster itself, such as machines, which are retired instead.
+        """
+        set_object(scope, f"user/{user}")
+        return Deleted(await self._tokens.revoke_certificates(user))
 
 
 def _audit_token(scope: Scope, token: TokenView | SignedTokenView) -> None:

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
+from decube.access.authorization.root_on_nodes import is_team
 from decube.access.permissions import Attributes, Permission
 from decube.access.users import ADMINISTRATORS, ANONYMOUS, User, impersonated_groups
 from decube.api.access_control.types import Allowed, Decision, Identity
-from decube.kit.errors import Denied
+from decube.kit.errors import DecubeError, Denied
+from decube.model.names import NAMESPACE_DEFAULT
 from decube.model.timestamps import rfc3339
 
 if TYPE_CHECKING:
@@ -16,10 +21,17 @@ if TYPE_CHECKING:
 
     from decube.access.authorization.rules import Rule
     from decube.access.control import AccessControl
+    from decube.store.protocol import Store
 
 EVERYBODY: Final = User(name=ANONYMOUS.name, groups=(ADMINISTRATORS,), method="anonymous")
 """An anonymous client while access control is off, which has all permissions."""
 NAMESPACES_MAX: Final = 100
+_USES_OF_JOBS: Final = (
+    Permission("get", "jobs"),
+    Permission("list", "jobs"),
+    Permission("create", "jobs"),
+    Permission("create", "runs"),
+)
 _REVIEW_OTHERS: Final = Attributes(
     Permission("create", "subjectaccessreviews", "authorization.k8s.io")
 )
@@ -33,12 +45,14 @@ def acting_user(control: AccessControl, user: User) -> User:
 class AccessReviews:
     """Evaluates permissions. While access control is off, it evaluates them as if it were on."""
 
-    def __init__(self, control: AccessControl) -> None:
+    def __init__(self, store: Store, control: AccessControl) -> None:
+        self._store = store
         self._control = control
 
-    def identity(self, user: User) -> Identity:
+    async def identity(self, user: User) -> Identity:
         """Return the name and groups of a request's user, like `kubectl auth whoami`."""
         expires_at = datetime.fromtimestamp(user.expires_at_s, UTC) if user.expires_at_s else None
+        teams = await self._find_teams(user)
         return Identity(
             is_on=self._control.is_on,
             user=user.name,
@@ -46,7 +60,24 @@ class AccessReviews:
             method=user.method,
             credential=user.credential,
             expires_at=rfc3339(expires_at) if expires_at else "",
+            teams=teams or msgspec.UNSET,
+            has_global_jobs=self._has_global_jobs(user) if teams else msgspec.UNSET,
         )
+
+    def _has_global_jobs(self, user: User) -> bool:
+        authorizer = self._control.authorizer
+        rules = authorizer.rules_of(user, "") if authorizer else ()
+        return any(rule.applies_to(use) for rule in rules for use in _USES_OF_JOBS)
+
+    async def _find_teams(self, user: User) -> tuple[str, ...]:
+        """Return the teams of a user who has no role in `default`, also none for all namespaces."""
+        authorizer = self._control.authorizer
+        namespaces = authorizer.home_namespaces(user)[:NAMESPACES_MAX] if authorizer else ()
+        if not namespaces or NAMESPACE_DEFAULT in namespaces:
+            return ()
+        with suppress(DecubeError):  # A user is also known while the store is away.
+            return tuple([name for name in namespaces if await is_team(self._store, name)])
+        return ()
 
     def subject(self, requester: User, name: str, groups: tuple[str, ...]) -> User:
         """Return the user to review. Raises `Denied` if the requester may not review others."""

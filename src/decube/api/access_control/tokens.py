@@ -6,6 +6,7 @@ need the permission to impersonate them, as in Kubernetes, or to create the exec
 
 from __future__ import annotations
 
+import math
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
@@ -13,7 +14,8 @@ from decube.access.authentication.bearer_tokens.types import Token, TokenSpec, v
 from decube.access.authentication.signed_tokens.types import SignedTokenRequest
 from decube.access.executor_labels import reserve_labels
 from decube.access.permissions import Attributes, Permission
-from decube.access.users import ADMINISTRATORS, EXECUTORS, User
+from decube.access.retired_machines import raise_generation, row_name_of_user
+from decube.access.users import ADMINISTRATORS, EXECUTORS, User, user_name_error
 from decube.api.access_control.reviews import acting_user
 from decube.api.access_control.types import SignedTokenCreated, SignedTokenView, Verification
 from decube.kit.clock import SystemClock
@@ -36,6 +38,7 @@ if TYPE_CHECKING:
 
 _CLOCK: Final = SystemClock()
 _SECONDS_MAX: Final = 100 * 365 * 24 * 3600
+_USERS_OF_SERVERS: Final = ("decube-admin", "etcd-client", "kube-apiserver", "front-proxy-client")
 _GROUPS: Final[Mapping[str, str]] = {
     "executor": EXECUTORS,
     "node": "system:nodes",
@@ -57,7 +60,11 @@ class Tokens:
 
         Raises `Invalid`, and `Denied` if the creator may not act as that user.
         """
-        if not 0 <= draft.expires_in_seconds <= _SECONDS_MAX:
+        seconds = draft.expires_in_seconds
+        if seconds is None:
+            ttl_s = min(self._control.token_ttl_s, _SECONDS_MAX)
+            seconds = math.ceil(ttl_s) if draft.kind == "user" else 0
+        if not 0 <= seconds <= _SECONDS_MAX:
             raise Invalid(
                 f"expires_in_seconds is not between 0 and {_SECONDS_MAX}",
                 field="expires_in_seconds",
@@ -75,7 +82,6 @@ class Tokens:
         )
         validate_token_spec(spec)
         await reserve_labels(self._store, draft.labels)
-        seconds = draft.expires_in_seconds
         # Administrators must get in to free space. Nobody else may grow a full store.
         is_emergency = ADMINISTRATORS in creator.groups
         duration = timedelta(seconds=seconds) if seconds else None
@@ -88,6 +94,20 @@ class Tokens:
     async def revoke(self, token_id: str) -> bool:
         """Delete a token, and return whether it existed. All servers reject it within a second."""
         return await self._tokens.revoke(token_id)
+
+    async def revoke_certificates(self, user: str) -> bool:
+        """Lock out a user's present certificates; return False for a user of the cluster itself."""
+        if problem := user_name_error(user):
+            raise Invalid(f"user {problem}", field="user")
+        if user.startswith("system:") or user in _USERS_OF_SERVERS:
+            return False
+        name, generation = row_name_of_user(user), int(_CLOCK.unix_s())
+        if self._control.revocations is not None:
+            await self._control.revocations.add_machine(name, generation)
+        await raise_generation(self._store, name, generation)
+        if self._control.authenticator is not None:
+            await self._control.authenticator.compare()
+        return True
 
     async def user_of(self, secret: str) -> User:
         """Return the user of a token. Raises `Unauthenticated`."""

@@ -31,14 +31,14 @@ class AccessStatus(msgspec.Struct, frozen=True, kw_only=True):
 class TokenDraft(msgspec.Struct, frozen=True, kw_only=True):
     """A token to create, for a user, or for an executor or service with that name.
 
-    Without `expires_in_seconds` it does not expire. `labels` are granted to an executor.
+    With 0 as `expires_in_seconds` it does not expire. `labels` are granted to an executor.
     """
 
     name: str
     kind: TokenKind = "user"
     groups: tuple[str, ...] = ()
     note: str = ""
-    expires_in_seconds: int = 0
+    expires_in_seconds: int | None = None
     labels: dict[str, str] = {}
 
 
@@ -95,7 +95,11 @@ class Verification(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Identity(msgspec.Struct, frozen=True, kw_only=True):
-    """The authenticated user of a request. Without access control, only the owner is identified."""
+    """The authenticated user of a request. Without access control, only the owner is identified.
+
+    `teams` has the namespaces of a member of teams, unless that user has a role in `default`.
+    Such a member `has_global_jobs` if a role of all users includes them.
+    """
 
     is_on: bool
     user: str
@@ -103,6 +107,8 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     method: str = ""
     credential: str = ""
     expires_at: str = ""
+    teams: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    has_global_jobs: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class Decision(msgspec.Struct, frozen=True, kw_only=True):

@@ -89,12 +89,7 @@ class KeyRoutes:
         self._keys = keys
         self._guard = guard
 
-    @get(
-        "/api/v1/keys",
-        needs("list", "keys"),
-        errors=(410, *STORE_ERRORS),
-        is_match=lambda page: page.keys,
-    )
+    @get("/api/v1/keys", needs("list", "keys"), errors=(410, *STORE_ERRORS))
     async def list_keys(
         self,
         scope: Scope,
@@ -120,7 +115,7 @@ class KeyRoutes:
         token = page.last.replace(" ", r"\x20")  # Spaces around a token are ignored.
         return KeyList(keys=keys, revision=page.revision, continue_token=token)
 
-    @get("/api/v1/key", needs("get", "keys"), errors=(404, 410, *STORE_ERRORS), is_match=bool)
+    @get("/api/v1/key", needs("get", "keys"), errors=(404, 410, *STORE_ERRORS))
     async def get_key(self, scope: Scope, key: Key = "", revision: Revision = 0) -> KeyFound:
         """Read a key.
 

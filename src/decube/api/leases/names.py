@@ -17,18 +17,17 @@ from typing import TYPE_CHECKING
 from decube.kit.errors import NotFound
 from decube.objects.kind import ROOT
 from decube.objects.objects import Companions
+from decube.store.row_format import RAW
+from decube.store.table import Table, commit
 from decube.store.types import (
     Compare,
     CompareOperator,
     CompareTarget,
-    Delete,
     KeyRange,
     KeyValue,
     LeaseId,
     Put,
     RangeRequest,
-    Txn,
-    has_revision,
     has_value,
 )
 
@@ -38,12 +37,13 @@ if TYPE_CHECKING:
 NAME_LOST = "name_lost"
 """The `reason` in the details of the error for a lease that lost its name."""
 
+_NAMES = Table(f"{ROOT}lease-names/".encode(), RAW, "the names of leases")
 _ABSENT = 0
 
 
 def name_key(name: str) -> bytes:
     """Return the store key that reserves a lease name."""
-    return f"{ROOT}lease-names/{name}".encode()
+    return _NAMES.row(name).key
 
 
 async def read_name(store: Store, name: str) -> KeyValue | None:
@@ -73,9 +73,7 @@ async def free_name(store: Store, name_kv: KeyValue) -> None:
 
     The next lease must create the key again, because its create revision is the fencing token.
     """
-    key = KeyRange(name_kv.key)
-    is_unchanged = has_revision(name_kv.key, name_kv.mod_revision)
-    await store.txn(Txn(compares=(is_unchanged,), success=(Delete(key),)))
+    await commit(store, _NAMES.row_at(name_kv.key).deleting(name_kv.mod_revision))
 
 
 def claim_name_ops(name: str, lease_id: str, store_lease: LeaseId) -> Companions:

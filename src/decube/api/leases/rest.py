@@ -37,12 +37,7 @@ class LeaseRoutes:
     def __init__(self, leases: Leases) -> None:
         self._leases = leases
 
-    @get(
-        "/api/v1/leases",
-        needs("list", "leases"),
-        errors=(410, *STORE_ERRORS),
-        is_match=lambda page: page.leases,
-    )
+    @get("/api/v1/leases", needs("list", "leases"), errors=(410, *STORE_ERRORS))
     async def list_leases(
         self,
         holder: Annotated[str, Query("Only leases of this holder.")] = "",

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
@@ -41,7 +41,6 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
 
-Result = TypeVar("Result")
 
 LEASES = Kind(
     "leases",
@@ -230,7 +229,7 @@ class Leases:
     async def _view_if_alive(self, lease: NamedLease) -> LeaseView | None:
         try:
             return await self._store_leases.view(lease)
-        except (NotFound, LeaseMoved):
+        except NotFound, LeaseMoved:
             # The lease can have moved to another store lease after the page's revision.
             with contextlib.suppress(NotFound):
                 return await self.get(lease.metadata.name)
@@ -244,7 +243,7 @@ class Leases:
         return await self._store_leases.read(lease_id)
 
 
-async def _retry_if_moved(attempt: Callable[[], Awaitable[Result]]) -> Result:
+async def _retry_if_moved[Result](attempt: Callable[[], Awaitable[Result]]) -> Result:
     """Retry an operation, with a limit, while it raises `LeaseMoved`."""
     for _ in range(ATTEMPTS_MAX):
         with contextlib.suppress(LeaseMoved):

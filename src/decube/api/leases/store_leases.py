@@ -120,7 +120,7 @@ class StoreLeases:
         companions = move_lease_ops(lease.spec.name, lease.metadata.name, granted.id)
         try:
             moved = await self._rewrite_lease_object(lease, spec, metadata, companions)
-        except (DecubeError, LeaseMoved):
+        except DecubeError, LeaseMoved:
             await self._revoke_if_empty(granted.id)
             raise
         await self._revoke_if_empty(old)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from msgspec.structs import replace
 
 from decube.access.permissions import Attributes
-from decube.access.users import ANONYMOUS
+from decube.access.users import ANONYMOUS, tenant_of
 from decube.kit.errors import Denied, Invalid, Unauthenticated
 from decube.model.problems import ProblemList
 from decube.serving.problem_evaluation import CHECK_FAILED, SharedEvaluation
@@ -49,12 +49,17 @@ class ProblemQuery:
 
     def selects(self, source: AnyProblemSource) -> bool:
         """Return whether a source has to be evaluated."""
-        has_resource = not self.resource or isinstance(source, PerUserProblemSource)
+        has_resource = isinstance(source, PerUserProblemSource) or self.resource in (
+            "",
+            *source.resources,
+        )
         return has_resource and self.source in ("", source.name)
 
     def matches(self, problem: Problem) -> bool:
-        """Return whether a problem is in the namespace. A failed check concerns all of them."""
-        return self.namespace in ("", problem.namespace) or problem.reason == CHECK_FAILED
+        """Return whether a problem is selected. A failed check concerns all objects."""
+        resource = f"{problem.resource}.{problem.group}" if problem.group else problem.resource
+        is_selected = self.resource in ("", resource) and self.namespace in ("", problem.namespace)
+        return is_selected or problem.reason == CHECK_FAILED
 
 
 class _EvaluationKey(NamedTuple):
@@ -138,9 +143,10 @@ class Problems:
         return await evaluation.problems()
 
     async def _evict_evaluation(self) -> None:
-        """Drop the oldest of the user who has the most, so that nobody displaces the others."""
-        counts = Counter(key.user.name for key in self._per_user)
-        await self._per_user.pop(max(self._per_user, key=lambda key: counts[key.user.name])).close()
+        """Drop the oldest of the tenant with the most, so that nobody displaces the others."""
+        tenants = {key: tenant_of(key.user.name) for key in self._per_user}
+        counts = Counter(tenants.values())
+        await self._per_user.pop(max(tenants, key=lambda key: counts[tenants[key]])).close()
 
     def _may_read(self, user: User, source: AnyProblemSource) -> bool:
         if isinstance(source, PerUserProblemSource):
@@ -160,6 +166,6 @@ class Problems:
         guard = self._always_on_guard if source.needs_roles else self._guard
         try:
             guard.check(user, Attributes(source.permission, namespace))
-        except (Denied, Unauthenticated):
+        except Denied, Unauthenticated:
             return False
         return True

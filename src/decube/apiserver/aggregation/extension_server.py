@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qs, quote, urlencode, urlsplit
 
 import msgspec
@@ -38,7 +38,6 @@ if TYPE_CHECKING:
     from decube.kit.http.async_connections import Connection
     from decube.kube.api import APIService
 
-T = TypeVar("T")
 _AGGREGATOR: Final = User(
     name="system:kube-aggregator", groups=groups_of_user([ADMINISTRATORS]), method="certificate"
 )
@@ -166,7 +165,7 @@ class ExtensionServer:
             "namespaces" if namespace else "", namespace, resource, *rest, **query
         )
 
-    async def request_json(
+    async def request_json[T](
         self, method: str, path: str, result: type[T], body: object = None, *, accept: str = _JSON
     ) -> T:
         """Send a request as `system:kube-controller-manager`, and decode the JSON response.
@@ -281,7 +280,7 @@ class ExtensionServer:
             raise StatusError("ServiceUnavailable", f"{self.name}: {cause}") from error
 
 
-def _decode_json_response(body: bytes, document_type: type[T]) -> T:
+def _decode_json_response[T](body: bytes, document_type: type[T]) -> T:
     try:
         return msgspec.json.decode(body, type=document_type)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, cast
 from decube.access.authorization.rules import ALL
 from decube.access.guard import RequestCredentials
 from decube.access.permissions import Attributes, Permission, Verb, denial_message
-from decube.access.users import ANONYMOUS, OWNER, User
+from decube.access.users import ANONYMOUS, OWNER, User, tenant_of
 from decube.apiserver.auth.impersonation import (
     IMPERSONATION_HEADERS,
     authorize_impersonation_headers,
@@ -76,7 +76,7 @@ class ApiServerAccessControl:
                 _record_use(self.ledger, credential, user, request)
         except Unauthenticated as error:
             raise StatusError("Unauthorized", error.message) from error
-        request.user = user
+        request.user, request.new_permit = user, self._new_permit
         if user is not ANONYMOUS:
             admit(request.scope, user)
         if request.has_any_header(IMPERSONATION_HEADERS):
@@ -84,7 +84,7 @@ class ApiServerAccessControl:
             request.impersonator = user
         return request.user
 
-    def stream_reauthorization_callbacks(self, request: ApiRequest) -> Permit:
+    def _new_permit(self, request: ApiRequest) -> Permit:
         """Return callbacks that repeat authentication and authorization while a stream is open."""
         scope, credential = request.scope, _credentials_from_request(request)
         user = request.user or ANONYMOUS
@@ -103,10 +103,7 @@ class ApiServerAccessControl:
             if registration and registration != self._node_authorizer.node_create_revision(user):
                 raise Denied(f'node "{node_name_of_user(user)}" was deleted')
             try:
-                if request.impersonator is not None:
-                    authorize_impersonation_headers(self._guard, request.impersonator, request)
-                if request.target is not None:
-                    self.authorize_resource_request(user, request.target, request.query)
+                self._authorize_again(user, request)
             except StatusError as error:
                 raise Denied(error.message) from error
             if request.reauthorize_parts is not None:
@@ -115,6 +112,14 @@ class ApiServerAccessControl:
         key = credential, session_of(scope), user
         is_of_node = request.impersonator is None and bool(node_name_of_user(user))
         return Permit(key, reauthenticate, reauthorize, is_of_node)
+
+    def _authorize_again(self, user: User, request: ApiRequest) -> None:
+        if request.impersonator is not None:
+            authorize_impersonation_headers(self._guard, request.impersonator, request)
+        if request.target is not None:
+            self.authorize_resource_request(user, request.target, request.query)
+        for target in request.required_targets:
+            self.authorize(user, target)
 
     async def _authenticate_credential(self, credential: RequestCredentials | None) -> User:
         """Return the user that a credential identifies. Raises `Unauthenticated`."""
@@ -140,20 +145,26 @@ class ApiServerAccessControl:
         self, user: User, target: ResourceRequest, query: Mapping[str, str] | None = None
     ) -> None:
         """Authorize a verb on a resource, by node authorizer or RBAC. Raises `StatusError`."""
-        kind = target.kind
         if NODES_GROUP in user.groups and self._node_authorizer.allows(user, target, query or {}):
             return
-        resource = f"{kind.resource}/{target.subresource}" if target.subresource else kind.resource
-        permission = Permission(cast("Verb", target.verb), resource, kind.group)
         name = target.name or (name_from_field_selector(target.verb, query) if query else "")
-        action = Attributes(permission, target.authorization_namespace, name)
-        if kind.group == JOBS_GROUP:
-            job = name_from_field_selector(target.verb, query or {}, _JOB_SELECTOR)
-            action = to_job_permission(Attributes(permission, target.namespace, name), job)
+        action = _attributes_of(target, name, query)
         try:
             self._guard.check(user, action)
         except (Denied, Unauthenticated) as error:
-            raise forbidden(kind, name, denial_message(user.name, action)) from error
+            raise forbidden(target.kind, name, denial_message(user.name, action)) from error
+
+    def confining_namespace(self, user: User | None, target: ResourceRequest) -> str:
+        """Return the namespace of an authorized request, unless the user may make it in all."""
+        namespace = target.authorization_namespace
+        if not namespace or user is None or NODES_GROUP in user.groups:
+            return ""
+        everywhere = Attributes(_attributes_of(target, "", None).permission)
+        return "" if self._guard.allows(user, everywhere) else namespace
+
+    def tenant_of(self, user: User, target: ResourceRequest | None) -> str:
+        """Return whose share of a limit an authorized request takes."""
+        return tenant_of(user.name, self.confining_namespace(user, target) if target else "")
 
     def authorize_node_credential_issuance(self, user: User) -> None:
         """Require cluster-admin to issue join tokens or node certificates. Raises `StatusError`."""
@@ -207,6 +218,18 @@ def _record_use(
         ledger.admit_account_token(token, user, credential.address, line)
     elif user.method != "run-token" and session_of(request.scope) is None:
         ledger.record_login(user, credential.address)
+
+
+def _attributes_of(
+    target: ResourceRequest, name: str, query: Mapping[str, str] | None
+) -> Attributes:
+    kind = target.kind
+    resource = f"{kind.resource}/{target.subresource}" if target.subresource else kind.resource
+    permission = Permission(cast("Verb", target.verb), resource, kind.group)
+    if kind.group != JOBS_GROUP:
+        return Attributes(permission, target.authorization_namespace, name)
+    job = name_from_field_selector(target.verb, query or {}, _JOB_SELECTOR)
+    return to_job_permission(Attributes(permission, target.namespace, name), job)
 
 
 def _credentials_from_request(request: ApiRequest) -> RequestCredentials | None:

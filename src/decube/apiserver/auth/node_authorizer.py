@@ -6,7 +6,7 @@ checks the content of their writes.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, Final, Literal, cast
 
 import msgspec
 
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from decube.registry.cache.watch_caches import WatchCacheManager
     from decube.registry.storage.selection import IndexedObjectFields
 
-_Reference: TypeAlias = tuple[str, str, str]
+type _Reference = tuple[str, str, str]
 """The resource, namespace and name of an object that a pod uses."""
 _READ_VERBS: Final = ("get", "list", "watch")
 _READABLE: Final = frozenset(
@@ -83,9 +83,7 @@ _REFERENCED_OBJECT_WRITES: Final = frozenset(
     }
 )
 """The writes that an agent may make to objects that its pods reference."""
-_SecretField: TypeAlias = Literal[
-    "nodeStageSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef"
-]
+type _SecretField = Literal["nodeStageSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef"]
 _CSI_SECRET_FIELDS: Final[tuple[_SecretField, ...]] = (
     "nodeStageSecretRef",
     "nodePublishSecretRef",

@@ -10,6 +10,7 @@ import msgspec
 
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.apiserver.diagnosis.services import diagnose_ingress
+from decube.apiserver.diagnosis.sites import diagnose_site
 from decube.kit.crypto.summary import summarize_certificate
 from decube.kube import kinds
 from decube.kube.metadata import annotations_of
@@ -28,7 +29,7 @@ def diagnose_ingress_and_certificates(
     finding = _diagnose_certificates(view, ingress) if is_requested else None
     if finding and finding.severity == "error":
         return finding
-    return diagnose_ingress(view, ingress) or finding
+    return diagnose_site(view, ingress) or diagnose_ingress(view, ingress) or finding
 
 
 def _diagnose_certificates(view: UserScopedLister, ingress: api.Ingress) -> Finding | None:

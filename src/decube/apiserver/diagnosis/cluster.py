@@ -5,12 +5,19 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
-from decube.kube.conditions import find_condition
+from decube.kube.conditions import find_condition, is_condition_true
 from decube.kube.kinds import NODES, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, STORAGE_CLASSES
-from decube.kube.local_volumes import is_local_path_volume, node_name_of_local_volume
-from decube.kube.metadata import annotations_of, labels_of, name_of
+from decube.kube.local_volumes import (
+    FILLS_DISK,
+    FILLS_DISK_REASON,
+    is_local_path_volume,
+    node_name_of_local_volume,
+)
+from decube.kube.lost_nodes.verdict import is_lost
+from decube.kube.metadata import annotations_of, labels_of, name_of, namespace_of
 from decube.kube.node_affinity import RequiredNodeAffinityMatcher
-from decube.kube.nodes import ready_condition_status
+from decube.kube.nodes import DISK_PRESSURE, ready_condition_status
+from decube.kube.pods import pvc_name_of_pod_volume
 from decube.kube.resource_lists import parse_resources, pod_requests, resource_list_to_integers
 from decube.kube.taints import taints_of, untolerated_blocking_taints
 from decube.kube.volumes import SELECTED_NODE, storage_class_of
@@ -20,6 +27,10 @@ if TYPE_CHECKING:
     from decube.kube.api import Node, PersistentVolumeClaim, Pod
 
 _RECOVERS: Final = "brings back the last backup on another node"
+FULL_DISK_STEP: Final = (
+    "delete files of the volume, enlarge the disk, or use `decube volumes move`; see "
+    "`decube manual nodes#when-a-volume-fills-the-disk`"
+)
 _NODE_FAILURES: Final = ("Pressure", "Degraded", "Unavailable", "OrphanedVolumes")
 """The endings of the condition types that are True while something is wrong."""
 
@@ -35,7 +46,8 @@ def diagnose_node(view: UserScopedLister, node: Node) -> Finding | None:
         step = f"check that the machine and its agent run, and {step}"
         if view.has_local_volumes_in_use(subject.name):
             step += f"; if it is lost, `decube volumes recover --from {subject.name}` {_RECOVERS}"
-        return Finding(subject, "NodeLost", "has stopped reporting", step, since=since)
+        message = f"has stopped reporting: {detail}" if is_lost(node) else "has stopped reporting"
+        return Finding(subject, "NodeLost", message, step, since=since)
     if ready.get("status") != "True" and not view.is_recently_created(node):
         message = f"is not ready: {detail or 'it has never reported'}"
         return Finding(subject, "NodeNotReady", message, step, since=since)
@@ -53,7 +65,25 @@ def diagnose_node(view: UserScopedLister, node: Node) -> Finding | None:
             "check the pod of the plugin or driver on that node, and read its log; see "
             "`decube manual devices#when-something-fails`"
         )
+    if full := next((item for item in failures if FILLS_DISK in item.get("message", "")), None):
+        message = f"has a full disk: {full['message']}"
+        return Finding(subject, FILLS_DISK_REASON, message, FULL_DISK_STEP, since=since)
     return Finding(subject, failures[0]["type"], message, step, "warning", since)
+
+
+def diagnose_full_node_for_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
+    """Return a finding if a node would take a pod but for its full disk."""
+    for node in view.memoize(_full_nodes):
+        if _could_run(node, pod):
+            return diagnose_node(view, node)
+    return None
+
+
+def _full_nodes(view: UserScopedLister) -> list[Node]:
+    nodes = view.list_if_allowed(NODES, "") if view.may_read(NODES, "", "") else []
+    return [
+        n for n in nodes if is_condition_true(n.get("status", {}).get("conditions"), DISK_PRESSURE)
+    ]
 
 
 def lost_nodes_for_pod(view: UserScopedLister, pod: Pod) -> list[str]:
@@ -105,6 +135,21 @@ def diagnose_node_of_pvc(view: UserScopedLister, claim: PersistentVolumeClaim) -
     return finding if finding and finding.reason == "NodeLost" else None
 
 
+def drained_node_for_pod(view: UserScopedLister, pod: Pod) -> str:
+    """Return the cordoned node that has a local volume of a pod; "" if none, or if it is secret."""
+    namespace = namespace_of(pod)
+    if not view.may_read(PERSISTENT_VOLUME_CLAIMS, namespace, ""):
+        return ""
+    for volume in pod["spec"].get("volumes", ()):
+        claim_name = pvc_name_of_pod_volume(pod, volume)
+        claim = view.get(PERSISTENT_VOLUME_CLAIMS, namespace, claim_name) if claim_name else None
+        name = _node_of_local_volume(view, claim) if claim else ""
+        node = view.get(NODES, "", name) if name else None
+        if node and node.get("spec", {}).get("unschedulable"):
+            return name
+    return ""
+
+
 def _node_of_local_volume(view: UserScopedLister, claim: PersistentVolumeClaim) -> str:
     """Return "" for other volumes, and for a user who may not read volumes and nodes."""
     if not (view.may_read(PERSISTENT_VOLUMES, "", "") and view.may_read(NODES, "", "")):
@@ -134,7 +179,7 @@ def _diagnose_pending_pvc(
             )
             return Finding(subject, "Unbound", "is not bound", cause=cause)
         is_delayed = storage_class.get("volumeBindingMode") == "WaitForFirstConsumer"
-        if is_delayed and SELECTED_NODE not in annotations_of(claim):
+        if is_delayed and SELECTED_NODE not in annotations_of(claim) and not warning:
             return None
     elif name and not warning:
         return None  # It may only be waiting for its first pod.

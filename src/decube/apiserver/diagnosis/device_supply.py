@@ -192,6 +192,6 @@ def _select(devices: list[_Device], expression: str, budget: _Budget) -> list[_D
                 return None
             if matches:
                 selected.append(device)
-    except (InvalidSelector, EvaluationError):
+    except InvalidSelector, EvaluationError:
         return None
     return selected

@@ -21,6 +21,7 @@ from decube.apiserver.diagnosis.mistakes.checks import (
     find_mistakes,
     with_likely_cause,
 )
+from decube.apiserver.diagnosis.restarts import diagnose_crash_loop
 from decube.apiserver.diagnosis.rules import (
     RULES,
     describe_inactivity,
@@ -33,9 +34,11 @@ from decube.apiserver.diagnosis.services import (
     SELECTABLE_WORKLOADS,
     WEBHOOK_CONFIGURATIONS,
 )
+from decube.apiserver.diagnosis.unsaved_files import diagnose_unsaved_files
 from decube.apiserver.diagnosis.view import UserScopedLister, decode_cache_entry
 from decube.kube import kinds
 from decube.kube.errors import StatusError, not_found
+from decube.kube.namespaces import is_scratch_namespace
 from decube.model.reserved_addresses import ReservedAddressSet
 from decube.registry.upgrade_marks import MARK_PREFIX
 
@@ -93,7 +96,7 @@ _log = structlog.get_logger("decube.diagnosis")
 class ObjectDiagnoser:
     """Diagnoses Kubernetes objects, using only objects that the requesting user may read."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - a plan differs in what it knows
         self,
         watch_caches: WatchCacheManager,
         clock: Clock,
@@ -101,7 +104,9 @@ class ObjectDiagnoser:
         *,
         denied_requests: Callable[[str], Iterable[DeniedRequest]] = lambda _: (),
         knows_keys_of: Callable[[Object], bool] = lambda _: True,
+        unread: Collection[str] = (),
     ) -> None:
+        self._unread = unread
         self._denied_requests, self._knows_keys_of = denied_requests, knows_keys_of
         self._reserved = reserved
         self._watch_caches = watch_caches
@@ -152,10 +157,14 @@ class ObjectDiagnoser:
                         slice_start_s = self._clock.monotonic_s()
             return problems
 
+    async def new_view(self, may_read: MayRead) -> UserScopedLister:
+        """Return a lister for checks and surveys of all objects."""
+        await self._wait_for_cache_sync(CHECKED_KINDS)
+        return await self._new_user_scoped_lister((), may_read)
+
     async def list_mistakes(self, may_read: MayRead) -> list[Finding]:
         """Return the mistakes and suspicions of all objects but nodes, without yielding."""
-        await self._wait_for_cache_sync(CHECKED_KINDS)
-        view = await self._new_user_scoped_lister((), may_read)
+        view = await self.new_view(may_read)
         is_listed = cache(partial(self._is_owner_visible_to_user, view.may_read))
         found: list[Finding] = []
         for kind in (kind for kind in CHECKS if kind is not kinds.NODES):
@@ -201,6 +210,7 @@ class ObjectDiagnoser:
 
         view = UserScopedLister(cache_of, cache(may_read), self._clock.now(), self._reserved)
         view.denied_requests, view.knows_keys_of = self._denied_requests, self._knows_keys_of
+        view.unread = self._unread
         if any(kind is not kinds.NODES for kind in needed):
             await view.indexes.index_warning_events(entries_of(kinds.EVENTS))
         if any(kind in _KINDS_WITH_SELECTORS for kind in needed):
@@ -221,6 +231,8 @@ class ObjectDiagnoser:
 def _diagnose_thoroughly(view: UserScopedLister, kind: ResourceKind, obj: Object) -> Diagnosis:
     """Return an object's problem, or else its first mistake. Other findings become hints."""
     finding, others = diagnose(view, kind, obj), find_mistakes(view, kind, obj)
+    if unsaved := diagnose_unsaved_files(view, kind, obj):
+        others.insert(0, unsaved)
     if finding is None and others and not others[0].is_suspicion:
         finding = others.pop(0)
     if finding := finding or next(diagnose_upgrade_marks(kind, obj), None):
@@ -276,15 +288,18 @@ def _diagnose_cache_entry(
 ) -> list[Problem]:
     can_fail = kind in RULES or kind.custom is not None or _json_mentions_deletion_timestamp(entry)
     is_relevant = can_fail or _MARK_PREFIX in entry.row.value
-    if not is_relevant or not view.may_read(kind, entry.view.metadata.namespace, ""):
+    namespace = entry.view.metadata.namespace
+    # The verification of a backup reports the failures of its scratch copy itself.
+    if not is_relevant or is_scratch_namespace(namespace) or not view.may_read(kind, namespace, ""):
         return []
     findings: list[Finding | None] = []
     try:
         obj = decode_cache_entry(kind, entry)
         findings += diagnose_upgrade_marks(kind, obj)
-        findings.append(diagnose(view, kind, obj))
+        findings.append(diagnose_unsaved_files(view, kind, obj))
+        findings.append(diagnose(view, kind, obj) or diagnose_crash_loop(view, kind, obj))
     except ReadForbidden:
         pass
-    except (KeyError, TypeError, ValueError):  # One malformed object must not hide all problems.
+    except KeyError, TypeError, ValueError:  # One malformed object must not hide all problems.
         _log.exception("an object cannot be diagnosed", key=entry.row.key)
     return [finding.summarize_with_root_cause() for finding in findings if finding]

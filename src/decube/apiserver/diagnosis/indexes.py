@@ -31,6 +31,7 @@ class WarningEvent(NamedTuple):
     reason: str
     message: str
     field_path: str
+    last_time: str
 
 
 class DiagnosisIndexes:
@@ -67,8 +68,9 @@ class DiagnosisIndexes:
                 event = msgspec.json.decode(entry.row.value)
                 target, message = event.get("involvedObject", {}), event.get("message", "").strip()
                 reason, field_path = event.get("reason", ""), target.get("fieldPath", "")
+                last_time = event.get("lastTimestamp") or ""
                 self._warnings[entry.view.metadata.namespace, target.get("uid", "")].append(
-                    WarningEvent(entry.row.mod_revision, reason, message, field_path)
+                    WarningEvent(entry.row.mod_revision, reason, message, field_path, last_time)
                 )
 
     def storage_keys_matching_labels(

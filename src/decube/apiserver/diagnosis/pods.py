@@ -7,9 +7,12 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from decube.apiserver.diagnosis.cluster import (
+    FULL_DISK_STEP,
+    diagnose_full_node_for_pod,
     diagnose_node,
     diagnose_node_of_pvc,
     diagnose_pvc,
+    drained_node_for_pod,
     lost_nodes_for_pod,
 )
 from decube.apiserver.diagnosis.device_supply import step_for_extended_resources
@@ -19,10 +22,11 @@ from decube.apiserver.diagnosis.devices import (
     diagnose_pod_awaiting_claims,
 )
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
-from decube.images.references import REGISTRY
+from decube.images.references import REGISTRY, find_references
 from decube.kit.text import join_abbreviated
 from decube.kube import kinds, pods
 from decube.kube.conditions import find_condition
+from decube.kube.local_volumes import FILLS_DISK, FILLS_DISK_REASON
 from decube.kube.metadata import controller_of, is_terminating, labels_of, namespace_of
 from decube.kube.nodes import ready_condition_status
 
@@ -38,15 +42,22 @@ _CANDIDATES_MAX: Final = 100
 _NODE_NAMES_MAX: Final = 3
 _CRASHES_MIN: Final = 2
 _RECOVERY_S: Final = 10
-"""A container that has crashed repeatedly counts as recovered after it has run this long."""
+"""After repeated crashes, a container has recovered once it outlasts its last run by this time."""
 _STABLE_S: Final = 600
 """After a run of this length the back-off starts again, so one restart is no crash loop."""
+_MEMORY_KILL_S_MAX: Final = 24 * 3600
+_NODE_MEMORY_STEP: Final = (
+    "set `resources.requests.memory` and `resources.limits.memory` to what it needs, so that it "
+    "gets a node with that much room"
+)
 _EXIT_CODES_OF_STOPS: Final = (0, 137, 143)
 """A container that the agent stops exits in order, by SIGKILL or by SIGTERM."""
 _SCHEDULING_STEPS: Final = {
     **DEVICE_SCHEDULING_STEPS,
     "PersistentVolume's node": "its volume is on a node that is gone or cannot take it; compare "
     "`decube describe pv` with `decube get nodes`, and see `decube volumes move` and `recover`",
+    "ReadWriteOncePod": "only one pod at a time can use its claim: give a Deployment one replica "
+    "and `strategy: {type: Recreate}`",
     "is being moved": "wait for the move, which `decube backups list --restores` shows",
     "Insufficient": "lower its requests, or add a node; `decube top nodes` shows their load",
     "free ports": "remove its hostPort, or run at most one such pod on each node",
@@ -63,7 +74,12 @@ _SCHEDULING_STEPS: Final = {
 def diagnose_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
     """Return why a pod fails, or None if it is ready, starting, terminating or has succeeded."""
     finding = _diagnose_pod(view, pod)
-    if finding is None or finding.root.subject.kind is kinds.NODES or not _is_outdated(view, pod):
+    if (
+        finding is None
+        or finding.reason == "NodeNotReady"
+        or finding.root.subject.kind is kinds.NODES
+        or not _is_outdated(view, pod)
+    ):
         return finding
     step = (
         f"run `decube delete {finding.subject}`: the pod is from an earlier template, and its "
@@ -97,14 +113,62 @@ def _is_outdated(view: UserScopedLister, pod: Pod) -> bool:
 
 def diagnose_restarted_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
     """Return a finding for a pod in a crash loop, in the moment in which it runs."""
-    for status in pod.get("status", {}).get("containerStatuses", ()) if pods.is_active(pod) else ():
-        started = status.get("state", {}).get("running", {}).get("startedAt")
-        is_new = started and view.seconds_since(started) < _RECOVERY_S
-        last_start = status.get("lastState", {}).get("terminated", {}).get("startedAt")
-        was_brief = view.seconds_since(last_start) < _STABLE_S
-        if is_new and was_brief and status.get("restartCount", 0) >= _CRASHES_MIN:
+    pod_status = pod.get("status", {}) if pods.is_active(pod) else {}
+    for status in (
+        *pod_status.get("initContainerStatuses", ()),
+        *pod_status.get("containerStatuses", ()),
+    ):
+        if status.get("restartCount", 0) >= _CRASHES_MIN and _may_crash_again(view, pod, status):
             return _diagnose_container_exit(view, pod, status, is_looping=True)
     return None
+
+
+def _may_crash_again(view: UserScopedLister, pod: Pod, status: ContainerStatus) -> bool:
+    """Return whether a container's last run was brief, and the present one is not longer yet."""
+    state, last = status.get("state", {}), status.get("lastState", {}).get("terminated", {})
+    since_last_start_s = view.seconds_since(last.get("startedAt"))
+    if not last or since_last_start_s >= _STABLE_S:
+        return False
+    if "terminated" in state:  # Its node has not reported the back-off yet.
+        is_regular = status in pod["status"].get("containerStatuses", ())
+        return is_regular and pod["spec"].get("restartPolicy") == "Always"
+    started = state.get("running", {}).get("startedAt")
+    last_run_s = max(0.0, since_last_start_s - view.seconds_since(last.get("finishedAt")))
+    return bool(started) and view.seconds_since(started) < last_run_s + _RECOVERY_S
+
+
+def diagnose_memory_kill(view: UserScopedLister, pod: Pod) -> Finding | None:
+    """Return a finding if a lack of memory has ended a container that runs again, or the pod.
+
+    The next peak would do so again. Once that has not happened for a while, it is a suspicion.
+    """
+    status, finding = pod.get("status", {}), None
+    if status.get("reason") == "Evicted" and "memory" in status.get("message", ""):
+        subject = DiagnosedObjectRef.from_object(kinds.PODS, pod)
+        since = pods.ready_condition(pod).get("lastTransitionTime") or ""
+        message = f"was evicted: {status['message']}"
+        finding = Finding(subject, "Evicted", message, _NODE_MEMORY_STEP, since=since)
+    for container in status.get("containerStatuses", ()) if pods.is_active(pod) else ():
+        ended = container.get("lastState", {}).get("terminated", {})
+        if ended.get("reason") == "OOMKilled":
+            since = ended.get("finishedAt") or ""
+            finding = replace(_describe_memory_kill(pod, container), since=since)
+    if finding is None or (age_s := view.seconds_since(finding.since)) > _MEMORY_KILL_S_MAX:
+        return None
+    return replace(finding, severity="warning", is_suspicion=age_s > _STABLE_S)
+
+
+def _describe_memory_kill(pod: Pod, status: ContainerStatus) -> Finding:
+    containers = pods.init_and_regular_containers(pod["spec"])
+    own = [item.get("resources", {}) for item in containers if item["name"] == status["name"]]
+    resources = (*own, pod["spec"].get("resources", {}))
+    has_limit = any("memory" in item.get("limits", {}) for item in resources)
+    subject = DiagnosedObjectRef.from_object(kinds.PODS, pod)
+    message = f"ran out of memory in its {_container_display_name(pod, status)}"
+    if has_limit:
+        return Finding(subject, "OOMKilled", message, "raise `resources.limits.memory`")
+    message += ", which has no limit, so its node had none left"
+    return Finding(subject, "OOMKilled", message, _NODE_MEMORY_STEP)
 
 
 def _diagnose_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
@@ -117,11 +181,12 @@ def _diagnose_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
             return _diagnose_unscheduled_pod(view, pod)
         if pods.is_ready(pod):
             return None
-        if cause := _diagnose_node_if_not_ready(view, node):
-            return Finding(subject, "NodeNotReady", f"is on the node {node}", cause=cause)
+        if finding := _diagnose_node_of_pod(view, pod):
+            return finding
     elif reason := status.get("reason"):
         message = f"has failed: {status.get('message', reason)}"
-        return Finding(subject, reason, message, f"run `decube describe {subject}`")
+        step = FULL_DISK_STEP if FILLS_DISK in message else f"run `decube describe {subject}`"
+        return Finding(subject, reason, message, step)
     return _diagnose_containers(view, pod)
 
 
@@ -153,18 +218,23 @@ def diagnose_first_failing_pod(view: UserScopedLister, candidates: Iterable[Pod]
 
 def diagnose_pods_on_lost_nodes(view: UserScopedLister, owned: Iterable[Pod]) -> Finding | None:
     """Return a finding if a pod cannot terminate, which keeps a StatefulSet from replacing it."""
-    for pod in filter(is_terminating, owned):
-        node = pod["spec"].get("nodeName", "")
-        if node and (cause := _diagnose_node_if_not_ready(view, node)):
-            subject = DiagnosedObjectRef.from_object(kinds.PODS, pod)
-            return Finding(subject, "NodeNotReady", f"is on the node {node}", cause=cause)
-    return None
+    findings = (_diagnose_node_of_pod(view, pod) for pod in filter(is_terminating, owned))
+    return next(filter(None, findings), None)
 
 
-def _diagnose_node_if_not_ready(view: UserScopedLister, name: str) -> Finding | None:
-    node = view.get(kinds.NODES, "", name) if view.may_read(kinds.NODES, "", name) else None
-    is_down = node is not None and ready_condition_status(node) != "True"
-    return diagnose_node(view, node) if node and is_down else None
+def _diagnose_node_of_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
+    """Return a finding if a pod's node is not ready. Its Events tell that also to its team."""
+    key = kinds.NODES, "", pod["spec"].get("nodeName", "")
+    node = view.unscoped.get(*key) if key[2] and view.unscoped.may_read(*key) else None
+    if node is None or ready_condition_status(node) == "True":
+        return None
+    subject, message = DiagnosedObjectRef.from_object(kinds.PODS, pod), f"is on the node {key[2]}"
+    if view.may_read(*key):
+        cause = diagnose_node(view, node)
+        return cause and Finding(subject, "NodeNotReady", message, cause=cause)
+    step = f"ask an administrator to run `decube why node/{key[2]}`"
+    message += ", which is not ready"
+    return Finding(subject, "NodeNotReady", message, step, stopped="you may not get nodes")
 
 
 def _diagnose_unscheduled_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
@@ -192,8 +262,12 @@ def _diagnose_unscheduled_pod(view: UserScopedLister, pod: Pod) -> Finding | Non
         step = step_for_extended_resources(view, pod, detail) or step
     if "taint" in detail and "volume" not in detail.lower():
         step = _with_lost_nodes(step, lost_nodes_for_pod(view, pod))
+        step = _step_for_drained_volume(view, pod) or step
+    step = _step_for_service_with_volume(pod, detail, step) or step
     since = condition.get("lastTransitionTime") or ""
     finding = Finding(subject, "Unschedulable", f"cannot be scheduled: {detail}", step, since=since)
+    if "taint" in detail and (finding := _with_cause_among_nodes(view, pod, finding)).cause:
+        return finding
     if "cannot allocate all claims" in detail or "resourceclaim.resource" in detail:
         finding = finding.with_cause(lambda: next(diagnose_claims_of_pod(view, pod), None))
     if "volume" not in detail.lower():
@@ -202,6 +276,47 @@ def _diagnose_unscheduled_pod(view: UserScopedLister, pod: Pod) -> Finding | Non
     are_claims_healthy = not finding.cause and not finding.stopped
     is_provisioning = "unbound" in detail and are_claims_healthy and view.is_recently_created(pod)
     return None if is_provisioning else finding
+
+
+def _with_cause_among_nodes(view: UserScopedLister, pod: Pod, finding: Finding) -> Finding:
+    """Name a full node, or say that the user cannot see whether a taint means a lost node."""
+    if not view.may_read(kinds.NODES, "", ""):
+        is_only_taint = finding.next_step == _SCHEDULING_STEPS["taint"]
+        first = "add a toleration" if is_only_taint else finding.next_step
+        step = f"{first}, unless a node is down, which an administrator can tell"
+        return replace(finding, next_step=step, stopped="you may not list nodes")
+    full = diagnose_full_node_for_pod(view, pod)
+    return replace(finding, next_step="", cause=full) if full else finding
+
+
+def _step_for_service_with_volume(pod: Pod, detail: str, step: str) -> str:
+    """Advise for a pod of a Compose service, which no further node can take from its volume."""
+    volumes = pod["spec"].get("volumes", ())
+    has_claim = any("persistentVolumeClaim" in volume for volume in volumes)
+    if not has_claim or "decube.io/service" not in labels_of(pod):
+        return ""
+    if "anti-affinity" in detail:
+        return (
+            "it writes to a volume, so it waits until the service's other pod is gone; if they may "
+            "share it, deploy with `deploy.replicas` or `order: start-first` in the Compose file"
+        )
+    is_bound = "PersistentVolume's node" in detail or "pod affinity" in detail
+    if "Insufficient" in detail and (is_bound or "add a node" in step):
+        return (
+            "it must run on the node of its volumes: lower its reservations or replicas, make "
+            "room there, or see `decube volumes move`"
+        )
+    return ""
+
+
+def _step_for_drained_volume(view: UserScopedLister, pod: Pod) -> str:
+    """Name a drained node. The scheduler mentions no volume if no node got that far."""
+    if not (node := drained_node_for_pod(view, pod)):
+        return ""
+    return (
+        f"its volume is on the drained node {node}: run `decube drain {node} --undo`, "
+        "or see `decube volumes move`"
+    )
 
 
 def _with_lost_nodes(step: str, lost: list[str]) -> str:
@@ -235,9 +350,12 @@ def _diagnose_container(
     if "Image" in reason:
         message = f"cannot pull the image {status.get('image')}: {detail}"
         step = "correct the image's name and tag, or add `imagePullSecrets`"
-        if status.get("image", "").startswith(f"{REGISTRY}/") and "not found" in detail:
-            step = f"push the image with `decube images push -n {namespace_of(pod)}`"
+        is_own_registry = status.get("image", "").startswith(f"{REGISTRY}/")
+        if (is_own_registry and "Pull" in reason) or "belongs to another namespace" in detail:
+            step = _step_for_cluster_image(status["image"], namespace_of(pod))
         return Finding(subject, "ImagePullFailed", message, step)
+    if FILLS_DISK in detail:
+        return Finding(subject, FILLS_DISK_REASON, f"does not start: {detail}", FULL_DISK_STEP)
     if finding := _diagnose_devices(pod, status, detail):
         return finding
     if reason not in (*_STARTING, "CrashLoopBackOff"):
@@ -245,6 +363,20 @@ def _diagnose_container(
         finding = Finding(subject, reason, message, "correct the pod's spec, or what it refers to")
         return finding.with_cause(lambda: _diagnose_missing_secret_or_config_map(view, pod, detail))
     return _diagnose_container_exit(view, pod, status, is_looping=reason == "CrashLoopBackOff")
+
+
+def _step_for_cluster_image(image: str, namespace: str) -> str:
+    """Advise without the node's words: for lost content, its runtime only says "short read"."""
+    if namespace not in {owner for owner, _ in find_references(image.encode())}:
+        return (
+            "only the namespace that has pushed an image can use it: run "
+            f"`decube images push -n {namespace}`, and use the reference that it prints"
+        )
+    return (
+        f"if `decube images list -n {namespace}` lacks it or says Missing, `decube backups restore "
+        f"-n {namespace}` brings it back; or deploy again, or use "
+        f"`decube images push -n {namespace}`"
+    )
 
 
 def _diagnose_devices(pod: Pod, status: ContainerStatus, waiting_message: str) -> Finding | None:
@@ -285,8 +417,7 @@ def _diagnose_container_exit(
     if not ended or not (is_looping or ended["exitCode"]):
         return None
     if ended.get("reason") == "OOMKilled":
-        message = f"ran out of memory in its {container}"
-        return Finding(subject, "OOMKilled", message, "raise `resources.limits.memory`")
+        return _describe_memory_kill(pod, status)
     said = ended.get("message", "").strip()
     if ended.get("reason") == "StartError":  # There is no log. The runtime's last words matter.
         message = f"cannot start its {container}: {said.rpartition('container process: ')[2]}"

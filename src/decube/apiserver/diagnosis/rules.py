@@ -5,13 +5,23 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from decube.apiserver.diagnosis import certificates, cluster, pods, services, workloads
+from decube.apiserver.diagnosis import (
+    addons,
+    certificates,
+    cluster,
+    pods,
+    services,
+    volume_snapshots,
+    workloads,
+)
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.apiserver.diagnosis.view import STARTUP_S
+from decube.apiserver.diagnosis.volume_limits import diagnose_limit
 from decube.kube import kinds
 from decube.kube.charts.specs import CHARTS_GROUP
 from decube.kube.conditions import find_condition
 from decube.kube.metadata import annotations_of, is_terminating
+from decube.kube.volume_snapshots import GROUP as SNAPSHOT_GROUP
 from decube.kube.workloads import job_finished_condition
 from decube.registry.upgrade_marks import MARK_HEIRS, PROBLEM_REASONS, remedy_for_mark
 
@@ -43,6 +53,10 @@ _LASTING_KINDS: Final[tuple[ResourceKind, ...]] = (
 
 def diagnose(view: UserScopedLister, kind: ResourceKind, obj: Object) -> Finding | None:
     """Return what is wrong with an object, None if nothing is. Raises `ReadForbidden`."""
+    if kind.group == SNAPSHOT_GROUP:
+        subject = DiagnosedObjectRef.from_object(kind, obj)
+        if finding := volume_snapshots.diagnose_snapshot_object(view, subject, obj):
+            return finding
     is_failing_chart = kind.group == CHARTS_GROUP and any(_failing_conditions(obj))
     if is_terminating(obj) and not is_failing_chart:
         return _diagnose_stuck_deletion(view, DiagnosedObjectRef.from_object(kind, obj), obj)
@@ -69,6 +83,8 @@ def has_rule(view: UserScopedLister, kind: ResourceKind, obj: Object) -> bool:
     """Return whether `diagnose` can tell that an object is healthy."""
     if kind.custom is None:
         return kind in RULES
+    if kind.group == SNAPSHOT_GROUP:
+        return True
     known = {name for name, _ in _FAILING_CONDITIONS}
     if any(
         isinstance(item.get("type"), str) and item["type"] in known for item in _conditions(obj)
@@ -105,6 +121,9 @@ def _diagnose_stuck_deletion(
         step = "start or repair its DRA driver; see `decube manual devices#when-something-fails`"
         message = f"is stuck in deletion: {error}"
         return Finding(subject, "DevicesNotReleased", message, step, "warning", since)
+    if is_on_node and (error := view.last_warning_event_message(obj, "FailedKeepFiles")):
+        step = "remove the cause; the node keeps the files, and tries again"
+        return Finding(subject, "FilesNotKept", f"is stuck in deletion: {error}", step, since=since)
     if not step or view.seconds_since(since) < STARTUP_S:
         return None
     message = f"is stuck in deletion: {detail}"
@@ -210,16 +229,22 @@ def _diagnose_disruption_budget(
 RULES: Final[Mapping[ResourceKind, Callable[[UserScopedLister, Any], Finding | None]]] = {
     kinds.NODES: cluster.diagnose_node,
     kinds.API_SERVICES: services.diagnose_api_service,
-    kinds.DEPLOYMENTS: workloads.diagnose_deployment,
+    kinds.DEPLOYMENTS: partial(
+        addons.diagnose_workload_and_addon, kinds.DEPLOYMENTS, workloads.diagnose_deployment
+    ),
     kinds.STATEFUL_SETS: workloads.diagnose_stateful_set,
-    kinds.DAEMON_SETS: workloads.diagnose_daemon_set,
+    kinds.DAEMON_SETS: partial(
+        addons.diagnose_workload_and_addon, kinds.DAEMON_SETS, workloads.diagnose_daemon_set
+    ),
     kinds.CRON_JOBS: workloads.diagnose_cron_job,
     kinds.REPLICA_SETS: workloads.diagnose_replica_set,
     kinds.JOBS: workloads.diagnose_job,
     kinds.PODS: pods.diagnose_pod,
     kinds.SERVICES: services.diagnose_service_and_load_balancer,
     services.INGRESSES: certificates.diagnose_ingress_and_certificates,
-    kinds.PERSISTENT_VOLUME_CLAIMS: cluster.diagnose_pvc,
+    kinds.PERSISTENT_VOLUME_CLAIMS: lambda view, claim: (
+        cluster.diagnose_pvc(view, claim) or diagnose_limit(claim)
+    ),
     kinds.HORIZONTAL_POD_AUTOSCALERS: _diagnose_hpa,
     kinds.POD_DISRUPTION_BUDGETS: _diagnose_disruption_budget,
     **{

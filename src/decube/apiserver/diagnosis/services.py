@@ -6,13 +6,15 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.apiserver.diagnosis import workloads
+from decube.apiserver.diagnosis.abilities.hosts import routes_of
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.apiserver.diagnosis.pods import diagnose_first_failing_pod
 from decube.kube import kinds, pods
 from decube.kube.conditions import find_condition
+from decube.kube.docker.compose_networks import APPLICATION_LABEL, has_names
 from decube.kube.label_selectors import format_label_selector
-from decube.kube.metadata import namespace_of
-from decube.kube.networks import has_built_in_load_balancer, uses_address_pool
+from decube.kube.metadata import labels_of
+from decube.kube.networks import has_built_in_load_balancer, is_exposed_service, uses_address_pool
 from decube.model.virtual_addresses import POOL_CONDITION
 
 if TYPE_CHECKING:
@@ -42,7 +44,13 @@ def diagnose_service_and_load_balancer(
     view: UserScopedLister, service: api.Service
 ) -> Finding | None:
     """Also check the load balancer, which does not matter for the backend of an Ingress."""
-    return _diagnose_load_balancer(view, service) or diagnose_service(view, service)
+    if has_names(service):
+        return None  # Its port is a placeholder, and the Service of its first name has its pods.
+    finding = _diagnose_load_balancer(view, service) or diagnose_service(view, service)
+    is_name = APPLICATION_LABEL in labels_of(service) and not is_exposed_service(service["spec"])
+    if finding and finding.reason == "NoMatchingPods" and is_name:
+        return None  # A service that runs once has a name too, and soon no pod.
+    return finding
 
 
 def _diagnose_load_balancer(view: UserScopedLister, service: api.Service) -> Finding | None:
@@ -161,17 +169,11 @@ def _format_port(port: int | str, protocol: str) -> str:
 
 def diagnose_ingress(view: UserScopedLister, ingress: api.Ingress) -> Finding | None:
     """Return a finding if an Ingress's Service is missing, lacks the port or has no endpoints."""
-    subject, spec = DiagnosedObjectRef.from_object(INGRESSES, ingress), ingress["spec"]
-    paths = (
-        path for rule in spec.get("rules", ()) for path in rule.get("http", {}).get("paths", ())
-    )
-    for backend in (spec.get("defaultBackend", {}), *(path["backend"] for path in paths)):
-        if target := backend.get("service"):
-            port = target["port"].get("name") or target["port"].get("number", 0)
-            if cause := _diagnose_backend_service(
-                view, namespace_of(ingress), target["name"], port
-            ):
-                return Finding(subject, "BackendUnavailable", "has a failing backend", cause=cause)
+    for route in routes_of(ingress):
+        _, namespace, name = route.service
+        if cause := _diagnose_backend_service(view, namespace, name, route.port):
+            message = "has a failing backend"
+            return Finding(route.ingress, "BackendUnavailable", message, cause=cause)
     return None
 
 

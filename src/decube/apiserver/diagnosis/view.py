@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from datetime import datetime
+from functools import cached_property
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgspec
 
@@ -18,15 +19,24 @@ from decube.apiserver.diagnosis.indexes import DiagnosisIndexes, pod_template_la
 from decube.kube import kinds
 from decube.kube.kinds import EVENTS, PERSISTENT_VOLUMES, PODS
 from decube.kube.local_volumes import NODE_LABEL
-from decube.kube.metadata import AnyObjectT, labels_of, metadata_of, namespace_of, uid_of
+from decube.kube.metadata import AnyObject, labels_of, metadata_of, namespace_of, uid_of
 from decube.kube.pods import TERMINAL_PHASES, has_no_containers, is_active
+from decube.kube.teams.fallback import effective_policies
 from decube.model.reserved_addresses import ReservedAddressSet
 from decube.model.selector import read_selector
 from decube.registry.storage.rows import decode_stored_object
 from decube.registry.storage.unreadable import REMEDY
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable, Iterable, Iterator, KeysView, Mapping
+    from collections.abc import (
+        Callable,
+        Collection,
+        Hashable,
+        Iterable,
+        Iterator,
+        KeysView,
+        Mapping,
+    )
 
     from decube.apiserver.diagnosis.denied_request import DeniedRequest
     from decube.apiserver.diagnosis.findings import DiagnosedObjectRef
@@ -42,6 +52,8 @@ if TYPE_CHECKING:
     MayRead = Callable[[ResourceKind, str, str], bool]
     """Whether the user may get an object by namespace and name, or without a name list them."""
 
+RESTARTED: Final = b'"lastState":{"terminated"'
+"""In the JSON of a pod with a container that has ended before."""
 STARTUP_S: Final = 60
 """How long an object may be unready without an error, before that is a problem."""
 _TEMPLATE_KINDS: Final[tuple[ResourceKind, ...]] = (
@@ -50,7 +62,6 @@ _TEMPLATE_KINDS: Final[tuple[ResourceKind, ...]] = (
     kinds.DAEMON_SETS,
     kinds.CRON_JOBS,
 )
-_T = TypeVar("_T")
 
 
 class _PartialPodCondition(msgspec.Struct, gc=False):
@@ -99,14 +110,26 @@ class UserScopedLister:
         """Returns the recent denials of a service account by its uid, the latest first."""
         self.knows_keys_of: Callable[[Object], bool] = lambda _: True
         """Whether a Secret has its keys and type. A plan may have only its metadata."""
+        self.unread: Collection[str] = ()
+        """The resources that the copy of a plan lacks."""
         self._memos: dict[tuple[Hashable, ...], Any] = {}
 
-    def memoize(self, compute: Callable[..., _T], *arguments: Hashable) -> _T:
+    @cached_property
+    def unscoped(self) -> UserScopedLister:
+        """The same objects without the user's permissions, for what the user can observe anyway.
+
+        A finding must not name an object that only this lister may read.
+        """
+        return UserScopedLister(
+            self._cache_of, lambda kind, *_: kind.group_resource not in self.unread, self.now
+        )
+
+    def memoize[T](self, compute: Callable[..., T], *arguments: Hashable) -> T:
         """Return `compute(self, *arguments)`, which many objects of one request then share."""
         key = compute, *arguments
         if key not in self._memos:
             self._memos[key] = compute(self, *arguments)
-        return cast("_T", self._memos[key])
+        return cast("T", self._memos[key])
 
     def can_check(self, kind: ResourceKind, namespace: str, name: str = "") -> bool:
         """Return whether the user may read objects. Otherwise note that they were not checked."""
@@ -140,7 +163,9 @@ class UserScopedLister:
         binary = obj.get("binaryData") if with_binary else None
         return dict.fromkeys(sorted((*(obj.get("data") or ()), *(binary or ())))).keys()
 
-    def list_if_allowed(self, kind: ResourceKind[AnyObjectT], namespace: str) -> list[AnyObjectT]:
+    def list_if_allowed[AnyObjectT: AnyObject](
+        self, kind: ResourceKind[AnyObjectT], namespace: str
+    ) -> list[AnyObjectT]:
         """Return the objects of a namespace, which must not be changed; [] if that is forbidden."""
         return self.memoize(UserScopedLister._list_if_allowed, kind, namespace)
 
@@ -153,14 +178,15 @@ class UserScopedLister:
         entries = cached.select("namespace", namespace) if namespace else cached.entries()
         return sorted(entries, key=attrgetter("row.key"))
 
-    def list_selecting(
+    def list_selecting[AnyObjectT: AnyObject](
         self, kind: ResourceKind[AnyObjectT], field: str, pod: Pod
     ) -> list[AnyObjectT]:
         """Return the objects whose selector `spec.FIELD` matches a pod; [] if that is forbidden."""
         by_label = self.memoize(UserScopedLister._index_selectors, kind, field, namespace_of(pod))
         labels = labels_of(pod)
         candidates = (item for label in (None, *labels.items()) for item in by_label.get(label, ()))
-        return [obj for selector, obj in candidates if selector.matches(labels)]
+        selecting = [obj for selector, obj in candidates if selector.matches(labels)]
+        return effective_policies(selecting) if kind is kinds.NETWORK_POLICIES else selecting
 
     def _index_selectors(
         self, kind: ResourceKind, field: str, namespace: str
@@ -196,6 +222,17 @@ class UserScopedLister:
             for label in (None, *entry.view.labels.items()):
                 by_label[label].append(entry)
         return by_label
+
+    def pods_with_labels(self, labels: Mapping[str, str]) -> Iterator[Pod]:
+        """Return the pods of all namespaces that have some labels."""
+        entries = self._cache_of(PODS).entries() if self.can_check(PODS, "") else ()
+        matching = [entry for entry in entries if labels.items() <= entry.view.labels.items()]
+        return (decode_cache_entry(PODS, e) for e in sorted(matching, key=attrgetter("row.key")))
+
+    def namespaces_with(self, *some_kinds: ResourceKind) -> list[str]:
+        """Return the namespaces with objects of these kinds, also those that are not readable."""
+        entries = (entry for kind in some_kinds for entry in self._cache_of(kind).entries())
+        return sorted({entry.view.metadata.namespace for entry in entries})
 
     def first_pod_matching(self, namespace: str, selector: Mapping[str, Any]) -> Pod | None:
         """Return an active pod that matches a `LabelSelector`, to stand for its replicas."""
@@ -235,7 +272,9 @@ class UserScopedLister:
         """Return whether an object was created so recently that it may still be starting."""
         return self.is_within_startup_grace_period(metadata_of(obj).get("creationTimestamp"))
 
-    def get(self, kind: ResourceKind[AnyObjectT], namespace: str, name: str) -> AnyObjectT | None:
+    def get[AnyObjectT: AnyObject](
+        self, kind: ResourceKind[AnyObjectT], namespace: str, name: str
+    ) -> AnyObjectT | None:
         """Return an object, or None if it does not exist or is corrupt."""
         self._require_read_permission(kind, namespace, name)
         entry = self._cache_of(kind).get(kind.key(namespace, name))
@@ -261,7 +300,7 @@ class UserScopedLister:
         label = f'"{NODE_LABEL}":"{node}"'.encode()
         return any(label in e.row.value and b'"phase":"Bound"' in e.row.value for e in entries)
 
-    def list_owned_objects(
+    def list_owned_objects[AnyObjectT: AnyObject](
         self, kind: ResourceKind[AnyObjectT], owner: AnyObject
     ) -> Iterator[AnyObjectT]:
         """Return the objects of a kind that `owner` owns."""
@@ -271,11 +310,18 @@ class UserScopedLister:
         """Return an owner's active pods that are not ready."""
         return _active_pods_with_readiness(self._owned_cache_entries(PODS, owner), is_ready=False)
 
-    def restarted_pods_of_owner(self, owner: AnyObject) -> Iterator[Pod]:
-        """Return an owner's pods with a container that has ended before."""
+    def pods_of_owner_mentioning(self, owner: AnyObject, text: bytes) -> Iterator[Pod]:
+        """Return an owner's pods with a text in their JSON. The others are not decoded."""
         entries = self._owned_cache_entries(PODS, owner)
-        restarted = (entry for entry in entries if b'"lastState":{"terminated"' in entry.row.value)
-        return (decode_cache_entry(PODS, entry) for entry in restarted)
+        return (decode_cache_entry(PODS, entry) for entry in entries if text in entry.row.value)
+
+    def has_pod_mentioning(self, neighbour: AnyObject, text: bytes) -> bool:
+        """Return whether the JSON of any pod in the namespace of an object has a text."""
+        return self.memoize(UserScopedLister._has_pod_mentioning, namespace_of(neighbour), text)
+
+    def _has_pod_mentioning(self, namespace: str, text: bytes) -> bool:
+        entries = self._cache_of(PODS).select("namespace", namespace)
+        return any(text in entry.row.value for entry in entries)
 
     def list_active_pods_matching(
         self, namespace: str, selector: Mapping[str, str], *, is_ready: bool
@@ -285,7 +331,7 @@ class UserScopedLister:
             self._cache_entries_by_selector(PODS, namespace, selector), is_ready=is_ready
         )
 
-    def workloads_matching_pod_selector(
+    def workloads_matching_pod_selector[AnyObjectT: AnyObject](
         self, kind: ResourceKind[AnyObjectT], namespace: str, selector: Mapping[str, str]
     ) -> Iterator[AnyObjectT]:
         """Return the workloads whose pod template matches a selector."""
@@ -330,7 +376,7 @@ class UserScopedLister:
             raise ReadForbidden(f"you may not {verb} {kind.group_resource}{scope}")
 
 
-def decode_cache_entry(
+def decode_cache_entry[AnyObjectT: AnyObject](
     kind: ResourceKind[AnyObjectT], entry: Entry[IndexedObjectFields]
 ) -> AnyObjectT:
     """Decode a cached object."""

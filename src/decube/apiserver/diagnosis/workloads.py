@@ -7,17 +7,22 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
+from decube.apiserver.diagnosis.databases import diagnose_database
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding, missing_object_finding
 from decube.apiserver.diagnosis.pods import diagnose_first_failing_pod, diagnose_pods_on_lost_nodes
 from decube.apiserver.diagnosis.view import STARTUP_S
 from decube.kube import kinds
 from decube.kube.conditions import find_condition
+from decube.kube.databases.replicated import is_replicated_database
 from decube.kube.metadata import annotations_of
+from decube.kube.pods import REJECTION_PREFIX, is_rejected
 from decube.kube.workloads import JOB_COMPLETE, REVISION_ANNOTATION, job_finished_condition
 from decube.model.timestamps import rfc3339
 from decube.registry.strategies.batch.schedules import CronJobSchedule
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from decube.apiserver.diagnosis.view import UserScopedLister
     from decube.kube import api
     from decube.kube.metadata import AnyObject
@@ -31,11 +36,15 @@ _REJECTION_STEPS: Final = {
     "RuntimeClass": "create the class, or use one of `decube get runtimeclasses`",
     "PodSecurity": "change the template's securityContext, or the level of the namespace",
 }
+_REJECTION_AGE_S_MAX: Final = 90
+"""Longer than a controller waits before its next attempt."""
 _MISSING_ACCOUNT: Final = re.compile(r'serviceaccount "([a-z0-9.-]+)" not found')
 
 
 def diagnose_deployment(view: UserScopedLister, deployment: api.Deployment) -> Finding | None:
     """Return a finding if a Deployment lacks ready pods, or its rollout is stuck or paused."""
+    if is_replicated_database(deployment):
+        return diagnose_database(view, deployment)
     subject = DiagnosedObjectRef.from_object(kinds.DEPLOYMENTS, deployment)
     status = deployment.get("status", {})
     desired, ready = deployment["spec"].get("replicas", 1), status.get("readyReplicas", 0)
@@ -192,13 +201,23 @@ def _diagnose_unready_replicas(
     if ready >= desired:
         return None
     finding = _unavailable_replicas_finding(subject, ready, desired).with_cause(
-        lambda: diagnose_first_failing_pod(view, view.unready_pods_of_owner(owner))
+        lambda: (
+            diagnose_first_failing_pod(view, view.unready_pods_of_owner(owner))
+            or diagnose_first_failing_pod(view, _recently_rejected_pods(view, owner))
+        )
     )
     return (
         finding
         if finding.cause or (finding.stopped and not view.is_recently_created(owner))
         else None
     )
+
+
+def _recently_rejected_pods(view: UserScopedLister, owner: AnyObject) -> Iterator[api.Pod]:
+    for pod in view.pods_of_owner_mentioning(owner, REJECTION_PREFIX.encode()):
+        age_s = view.seconds_since(pod["metadata"]["creationTimestamp"])
+        if is_rejected(pod) and age_s < _REJECTION_AGE_S_MAX:
+            yield pod
 
 
 def _diagnose_failed_create_event(

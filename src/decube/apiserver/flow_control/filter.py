@@ -10,6 +10,7 @@ from collections import Counter
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.access.users import tenant_of
 from decube.apiserver.flow_control.matching import RequestDigest, matches_flow_schema
 from decube.apiserver.flow_control.priority_levels import PriorityLevel, SeatAllocator
 from decube.apiserver.http.request_info import parse_request_info
@@ -130,7 +131,8 @@ class FlowControlFilter:
     ) -> None:
         schema, level = request_class.schema_name, request_class.level_name
         method = request_class.spec.get("distinguisherMethod", {}).get("type", "")
-        flow = schema, {"ByUser": digest.user, "ByNamespace": digest.namespace}.get(method, "")
+        flows = {"ByUser": tenant_of(digest.user), "ByNamespace": digest.namespace}
+        flow = schema, flows.get(method, "")
         if reason := await self._seats.wait_for_seat_or_rejection_reason(request_class.level, flow):
             self._rejections[schema, level, reason] += 1
             message = (

@@ -80,7 +80,8 @@ class AggregatedApiHandler:
         if not server.is_available:
             hint = f"`kubectl describe apiservice {server.name}` shows the reason"
             raise StatusError("ServiceUnavailable", f"service unavailable: {hint}")
-        request.cleanup_callbacks.enter_context(self._limiter.hold_in_flight_slot(user.name))
+        tenant = self._access.tenant_of(user, target)
+        request.cleanup_callbacks.enter_context(self._limiter.hold_in_flight_slot(tenant))
         is_watch = target is not None and target.verb == "watch"
         outgoing = ExtensionServerRequest(
             user,

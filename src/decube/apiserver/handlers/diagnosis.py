@@ -1,19 +1,12 @@
-"""Explains why an object is unhealthy. The URL is `/decube/v1/why` plus the object's API path.
-
-    GET /decube/v1/why/apis/apps/v1/namespaces/shop/deployments/web
-
-The request is authorized and audited as a `get` of that object.
-"""
+"""Finds out why objects are unhealthy, for `decube why` and for the list of problems."""
 
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
-from decube.apiserver.auth.denied_requests import DeniedRequestLog
 from decube.apiserver.diagnosis.evaluator import ObjectDiagnoser
-from decube.apiserver.http.request_info import ResourceRequest, parse_object_path_after_prefix
-from decube.apiserver.http.responses import Response, json_response
+from decube.apiserver.http.request_info import ResourceRequest
 from decube.kit.errors import Unavailable
 from decube.kube.errors import StatusError
 from decube.model.reserved_addresses import ReservedAddressSet
@@ -21,45 +14,39 @@ from decube.model.reserved_addresses import ReservedAddressSet
 if TYPE_CHECKING:
     from decube.access.users import User
     from decube.apiserver.auth.access_control import ApiServerAccessControl
-    from decube.apiserver.http.request import ApiRequest
+    from decube.apiserver.auth.denied_requests import DeniedRequestLog
+    from decube.apiserver.diagnosis.findings import Diagnosis
     from decube.kit.clock import Clock
     from decube.kube.kinds import ResourceKind
     from decube.model.problems import Problem
     from decube.registry.cache.watch_caches import WatchCacheManager
     from decube.registry.reserved_addresses import ReservedAddressLister
 
-WHY_PATH: Final = "/decube/v1/why/"
-
 
 class ObjectHealthDiagnosisHandler:
-    """Serves `/decube/v1/why/`: why an object is unhealthy, from objects the user may read."""
+    """Diagnoses objects from those that a user may read."""
 
     def __init__(
         self,
         watch_caches: WatchCacheManager,
         access: ApiServerAccessControl,
+        denials: DeniedRequestLog,
         clock: Clock,
         reserved: ReservedAddressLister | None,
     ) -> None:
         self._catalogue = watch_caches.catalogue
         self._access = access
-        self.denials = DeniedRequestLog(access.authorize, clock)
         self._evaluator = ObjectDiagnoser(
             watch_caches,
             clock,
             reserved.current if reserved else ReservedAddressSet,
-            denied_requests=self.denials.of_account,
+            denied_requests=denials.of_account,
         )
 
-    async def handle(self, user: User, request: ApiRequest) -> Response:
-        """Respond with the diagnosis of the object that the URL names. Raises `StatusError`."""
-        if request.method != "GET":
-            raise StatusError("MethodNotAllowed", f"{WHY_PATH} only supports GET")
-        target = parse_object_path_after_prefix(self._catalogue, request.path, WHY_PATH)
-        request.audited_target = target
-        self._access.authorize(user, target)
+    async def diagnose(self, user: User, target: ResourceRequest) -> Diagnosis:
+        """Return the diagnosis of an object that the user may get. Raises `StatusError`."""
         may_read = partial(self._is_authorized_to_read, user)
-        return json_response(await self._evaluator.diagnose(target.kind, *target.key, may_read))
+        return await self._evaluator.diagnose(target.kind, *target.key, may_read)
 
     async def list_problems(self, user: User, resource: str) -> list[Problem]:
         """List what is wrong with the objects of a resource, such as `deployments.apps`.

@@ -5,41 +5,46 @@
     POST /decube/v1/history/apis/apps/v1/namespaces/shop/deployments/web    revert the object
 
 Both methods need the verb `watch`, which also exposes earlier and deleted versions in Kubernetes. A
-revert is then authorized, admitted and audited as an ordinary `update` or `create`.
+revert is then authorized, admitted and audited as an ordinary `update` or `create`. For a user
+with that verb only in the namespace, its history begins with its creation.
 """
 
 from __future__ import annotations
 
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
 
+from decube.access.users import tenant_of
 from decube.apiserver.history.entries import TimelineFilter
 from decube.apiserver.history.revert import ObjectReverter
-from decube.apiserver.history.revision_times import RevisionTimeEstimator
 from decube.apiserver.history.timeline import HistoryObjectSelector, TimelineQuery, read_timeline
-from decube.apiserver.history.types import RevertRequest
+from decube.apiserver.history.types import RevertRequest, RevertResult, Timeline
+from decube.apiserver.http.limits import SharedTurns
+from decube.apiserver.http.request import ApiRequest
 from decube.apiserver.http.request_info import (
-    QueryParameters,
     ResourceRequest,
     parse_object_path_after_prefix,
 )
-from decube.apiserver.http.responses import Response, json_response
 from decube.kube.errors import StatusError, bad_request
-from decube.kube.kinds import EVENTS, LEASES, NAMESPACES
+from decube.kube.kinds import EVENTS, LEASES, NAMESPACES, PERSISTENT_VOLUME_CLAIMS
+from decube.objects.namespace_start import read_namespace_start
 from decube.registry.storage.versioned_store import store_with_version_conversion
+from decube.serving.rest.cluster_routes import RouteCaller
+from decube.serving.rest.parameters import ContinueToken, Path, Query
+from decube.serving.rest.permissions import authorized_by_handler
+from decube.serving.rest.routing import get, post
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from decube.access.users import User
     from decube.apiserver.auth.access_control import ApiServerAccessControl
+    from decube.apiserver.deleted_volumes.claim_restorer import ClaimRestorer
     from decube.apiserver.handlers.writes import WriteHandler
-    from decube.apiserver.history.types import Timeline
-    from decube.apiserver.http.request import ApiRequest
-    from decube.kit.clock import Clock
+    from decube.apiserver.history.revision_times import RevisionTimeEstimator
     from decube.registry.cache.listers import ObjectLister
     from decube.registry.cache.watch_caches import WatchCacheManager
     from decube.registry.options import WriteOptions
@@ -52,6 +57,10 @@ _LIMIT_MAX: Final = 500
 _READS_MAX: Final = 2
 _READ_TIMEOUT_S: Final = 30
 _NOISY_PREFIXES: Final = (EVENTS.key_prefix, LEASES.key_prefix)
+
+_ObjectPath = Annotated[
+    str, Path("Of an object or a Namespace.", example="api/v1/namespaces/default/configmaps/web")
+]
 
 
 class ObjectChangeHistoryHandler:
@@ -67,9 +76,11 @@ class ObjectChangeHistoryHandler:
         access: ApiServerAccessControl,
         writes: WriteHandler,
         write_options: Callable[[ResourceRequest, ApiRequest, User], WriteOptions],
-        clock: Clock,
+        revision_times: RevisionTimeEstimator,
+        claims: ClaimRestorer,
     ) -> None:
-        self.revision_times = RevisionTimeEstimator(registry.current_store_revision, clock)
+        self._claims = claims
+        self._revision_times = revision_times
         self._store = store
         self._registry = registry
         self._watch_caches = watch_caches
@@ -77,50 +88,106 @@ class ObjectChangeHistoryHandler:
         self._access = access
         self._writes = writes
         self._write_options = write_options
-        self._reads = asyncio.Semaphore(_READS_MAX)
+        self._reads = SharedTurns(_READS_MAX, per_tenant_max=1)
 
-    async def handle(self, user: User, request: ApiRequest) -> Response:
-        """Return an object's change history (GET), or revert it (POST). Raises `StatusError`."""
-        if request.method not in ("GET", "POST"):
-            raise StatusError("MethodNotAllowed", "GET reads a timeline, and POST reverts")
-        target = await self._resource_request_from_history_url(request)
-        if request.method == "GET":
-            request.audited_target = target
-            return json_response(await self._read_change_history(user, target, request.query))
-        return await self._revert_object(user, target, request)
+    @get(
+        HISTORY_PATH + "{path:path}", authorized_by_handler("`watch` of the object"), errors=(404,)
+    )
+    async def get_history(  # noqa: PLR0913 - one argument per parameter
+        self,
+        caller: RouteCaller,
+        request: ApiRequest,
+        path: _ObjectPath,
+        *,
+        status: Annotated[bool, Query("Also changes of the status.")] = False,
+        dependents: Annotated[bool, Query("In a namespace, also objects with an owner.")] = False,
+        limit: Annotated[int, Query(f"0 means {_LIMIT_DEFAULT}.", maximum=_LIMIT_MAX)] = 0,
+        token: ContinueToken = "",
+    ) -> Timeline:
+        """Return the changes of an object, or of the objects in a namespace."""
+        target = request.audited_target = await self._resource_request_from_history_url(path)
+        shown = TimelineFilter(status, dependents or target.kind is not NAMESPACES)
+        return await self._read_change_history(caller.user, target, shown, limit, token)
 
-    async def _resource_request_from_history_url(self, request: ApiRequest) -> ResourceRequest:
+    @post(
+        HISTORY_PATH + "{path:path}",
+        authorized_by_handler("`watch` of the object, and `update` or for a deleted one `create`"),
+        errors=(404, 409),
+        deferred_body=RevertRequest,
+        example={"revision": 12},
+    )
+    async def revert_object(
+        self, caller: RouteCaller, request: ApiRequest, path: _ObjectPath
+    ) -> RevertResult:
+        """Revert an object to an earlier revision. It takes the options of a write."""
+        user, target = caller.user, await self._resource_request_from_history_url(path)
+        target = request.audited_target = target._replace(verb="update")
+        source = HistoryObjectSelector(target.kind, *target.key)
+        if denial := self._history_authorization_error(user, source):
+            raise denial
+        body = await caller.read_body(RevertRequest)
+        await self._watch_caches.wait_until_synced(target.kind)
+        store = store_with_version_conversion(self._store, target.kind, self._converter)
+        start = await self._find_start(self._confining_namespace(user, [source]))
+        revert = ObjectReverter(store, self._registry, source, body, start)
+        if not await revert.is_object_deleted():
+            self._access.authorize(user, target)
+            return await revert.revert_existing_object(self._write_options(target, request, user))
+        request.audited_target = target._replace(verb="create")
+        # As for any create, a rule with `resourceNames` does not allow it.
+        collection = target._replace(verb="create", name="")
+        self._access.authorize(user, collection)
+        options = self._write_options(collection, request, user)
+        create = partial(self._writes.create_object, collection, options=options)
+        if target.kind is PERSISTENT_VOLUME_CLAIMS:
+            create = partial(
+                self._claims.restore,
+                caller=caller,
+                namespace=target.namespace,
+                create=create,
+                is_dry_run=options.is_dry_run,
+            )
+        return await revert.recreate_deleted_object(create)
+
+    async def _resource_request_from_history_url(self, path: str) -> ResourceRequest:
         caches = self._watch_caches
         # The cache may not have a CustomResourceDefinition that was just created.
         await caches.definitions.wait_for_revision(await self._registry.current_store_revision())
-        target = parse_object_path_after_prefix(caches.catalogue, request.path, HISTORY_PATH)
+        target = parse_object_path_after_prefix(caches.catalogue, path, HISTORY_PATH)
         if "/" in target.namespace + target.name:
             raise bad_request('a name may not contain "/"')
         return target
 
     async def _read_change_history(
-        self, user: User, target: ResourceRequest, query: QueryParameters
+        self, user: User, target: ResourceRequest, shown: TimelineFilter, limit: int, token: str
     ) -> Timeline:
-        is_namespace = target.kind is NAMESPACES
         sources = [HistoryObjectSelector(target.kind, *target.key)]
-        sources += self._kinds_shown_in_namespace_history(target.name) if is_namespace else []
+        if target.kind is NAMESPACES:
+            sources += self._kinds_shown_in_namespace_history(target.name)
         denials = {source: self._history_authorization_error(user, source) for source in sources}
         allowed = [source for source in sources if denials[source] is None]
         if not allowed and (denial := denials[sources[0]]):
             raise denial
-        shown = TimelineFilter(
-            query.get_bool("status"), query.get_bool("dependents") or not is_namespace
-        )
-        limit = min(query.get_int("limit") or _LIMIT_DEFAULT, _LIMIT_MAX)
-        page = TimelineQuery(allowed, shown, limit, query.get("continue", ""))
+        namespace = self._confining_namespace(user, allowed)
+        limit = min(limit or _LIMIT_DEFAULT, _LIMIT_MAX)
+        page = TimelineQuery(allowed, shown, limit, token, await self._find_start(namespace))
+        tenant = tenant_of(user.name, namespace)
         try:
-            async with asyncio.timeout(_READ_TIMEOUT_S), self._reads:
-                timeline = await read_timeline(self._store, self.revision_times, page)
+            async with asyncio.timeout(_READ_TIMEOUT_S), self._reads.turn(tenant):
+                timeline = await read_timeline(self._store, self._revision_times, page)
         except TimeoutError:
             message = f"the store did not replay its history within {_READ_TIMEOUT_S} s: try again"
             raise StatusError("Timeout", message) from None
         forbidden = [source.kind.group_resource for source in sources if denials[source]]
         return msgspec.structs.replace(timeline, forbidden_resources=sorted(forbidden))
+
+    def _confining_namespace(self, user: User, sources: Sequence[HistoryObjectSelector]) -> str:
+        """Return the namespace of some objects, unless the user may watch them in all."""
+        namespaces = (self._access.confining_namespace(user, _watch_of(item)) for item in sources)
+        return next(filter(None, namespaces), "")
+
+    async def _find_start(self, namespace: str) -> int:
+        return (await read_namespace_start(self._store, namespace)).revision if namespace else 0
 
     def _kinds_shown_in_namespace_history(self, namespace: str) -> list[HistoryObjectSelector]:
         """Return the kinds that a namespace's change history covers: all but Events and Leases."""
@@ -139,36 +206,11 @@ class ObjectChangeHistoryHandler:
     ) -> StatusError | None:
         """Return the Forbidden error if a user may not `watch` these objects, else None."""
         try:
-            self._access.authorize(
-                user, ResourceRequest(source.kind, "watch", source.namespace, source.name)
-            )
+            self._access.authorize(user, _watch_of(source))
         except StatusError as error:
             return error
         return None
 
-    async def _revert_object(
-        self, user: User, target: ResourceRequest, request: ApiRequest
-    ) -> Response:
-        target = request.audited_target = target._replace(verb="update")
-        source = HistoryObjectSelector(target.kind, *target.key)
-        if denial := self._history_authorization_error(user, source):
-            raise denial
-        try:
-            body = msgspec.json.decode(await request.read_body(), type=RevertRequest)
-        except msgspec.DecodeError as error:
-            raise bad_request(f"the body is not a request to revert: {error}") from error
-        await self._watch_caches.wait_until_synced(target.kind)
-        store = store_with_version_conversion(self._store, target.kind, self._converter)
-        revert = ObjectReverter(store, self._registry, source, body)
-        if not await revert.is_object_deleted():
-            self._access.authorize(user, target)
-            return json_response(
-                await revert.revert_existing_object(self._write_options(target, request, user))
-            )
-        request.audited_target = target._replace(verb="create")
-        # As for any create, a rule with `resourceNames` does not allow it.
-        collection = target._replace(verb="create", name="")
-        self._access.authorize(user, collection)
-        options = self._write_options(collection, request, user)
-        create = partial(self._writes.create_object, collection, options=options)
-        return json_response(await revert.recreate_deleted_object(create))
+
+def _watch_of(source: HistoryObjectSelector) -> ResourceRequest:
+    return ResourceRequest(source.kind, "watch", source.namespace, source.name)

@@ -101,7 +101,8 @@ class JobResourceHandler:
         view = JobView(target, request, self._clock)
         if target.verb == "list":
             return await self._list(view, request.query)
-        request.cleanup_callbacks.enter_context(self._watches.hold_in_flight_slot(user.name))
+        tenant = self._access.tenant_of(user, target)
+        request.cleanup_callbacks.enter_context(self._watches.hold_in_flight_slot(tenant))
         is_streamed_list = request.query.get_bool("sendInitialEvents")
         revision = 0 if is_streamed_list else request.query.get_int("resourceVersion")
         timeout_s = min(request.query.get_int("timeoutSeconds") or _WATCH_S_MAX, _WATCH_S_MAX)
@@ -178,7 +179,7 @@ class JobResourceHandler:
                     async with asyncio.timeout(left_s):
                         event = await anext(events)
                     yield event
-        except (TimeoutError, StopAsyncIteration):
+        except TimeoutError, StopAsyncIteration:
             return
         except StatusError as error:
             yield encode_watch_error_event(error)

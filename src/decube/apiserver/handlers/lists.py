@@ -33,8 +33,6 @@ if TYPE_CHECKING:
 
 _PROTOBUF_LIST_BYTES_MAX: Final = 8 * 1024 * 1024
 _UNREADABLE_WARNINGS_MAX: Final = 20
-_OWN_USER_AGENT: Final = "decube"
-"""Released agents and commands read the `kind` of list items, for example to decode Secrets."""
 
 
 async def list_response(
@@ -111,7 +109,6 @@ class _ListEncoder:
         self._prefers_protobuf = prefers_protobuf(request.header(b"accept"))
         self._include = request.query.get("includeObject", "")
         self._now = now
-        self._has_type_meta = request.header(b"user-agent") == _OWN_USER_AGENT
 
     def encode_list_header(self, head: dict[str, Any]) -> bytes:
         """Encode the top-level fields of the list, up to its first item."""
@@ -166,4 +163,4 @@ class _ListEncoder:
                 b'{"metadata":%b}' if self._prefers_protobuf else PARTIAL_OBJECT_METADATA_TEMPLATE
             )
             return encode_metadata_only_list_items(kind, rows, item)
-        return encode_list_items(kind, rows, has_type_meta=self._has_type_meta)
+        return encode_list_items(kind, rows)

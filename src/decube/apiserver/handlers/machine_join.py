@@ -9,26 +9,33 @@ A machine that replaces a dead one retires it first, which needs a token for ser
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Annotated, Protocol
 
-import msgspec
 from msgspec.structs import replace
 
-from decube.apiserver.http.responses import Response, json_response
+from decube.apiserver.http.machines import JOIN_BYTES_MAX, DryRun, validate_node_name
+from decube.apiserver.http.request import ApiRequest
 from decube.apiserver.identity.join_tokens import audit_user_of_join_token
-from decube.kit.errors import AlreadyExists, Conflict
+from decube.kit.errors import AlreadyExists
+from decube.kit.http.messages import bearer_token
 from decube.kit.net.addresses import Address
 from decube.kube.errors import StatusError, bad_request
 from decube.kube.kinds import NODES
 from decube.kube.nodes import ready_condition_status
+from decube.model.joining import JOIN_ROUTE, JoinRequest, JoinResponse
+from decube.serving.rest.cluster_routes import RouteCaller
+from decube.serving.rest.parameters import Path
+from decube.serving.rest.permissions import (
+    needs_own_credential,
+)
+from decube.serving.rest.routing import post
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.apiserver.handlers.retirement import MachineRemover, RetirementHandler
-    from decube.apiserver.http.request import ApiRequest
     from decube.apiserver.identity.join_tokens import JoinTokenManager
-    from decube.model.joining import JoinRequest, JoinResponse, Role
+    from decube.model.joining import Role
     from decube.registry.cache.listers import ObjectLister
 
 
@@ -83,12 +90,36 @@ class MachineJoinHandler:
         self._listers = listers
         self._registrar = registrar
 
-    async def handle(self, request: ApiRequest, token: str, machine: JoinRequest) -> Response:
-        """Verify a machine's join token, and register the machine. Raises `StatusError`."""
-        request.object_name = machine.name
+    @post(
+        JOIN_ROUTE + "{role}",
+        needs_own_credential("a join token"),
+        errors=(409,),
+        deferred_body=JoinRequest,
+        body_bytes_max=JOIN_BYTES_MAX,
+        example={"role": "node", "name": "worker-1", "host": "192.0.2.11"},
+    )
+    async def join_machine(
+        self,
+        caller: RouteCaller,
+        request: ApiRequest,
+        role: Annotated[str, Path("The same as in the body.", example="node")],
+        *,
+        dry_run: DryRun = False,
+    ) -> JoinResponse:
+        """Register a machine as a node, an executor or a server."""
+        if not (token := bearer_token(caller.header(b"authorization"))):
+            raise StatusError("Unauthorized", "the request needs a join token")
+        machine = await caller.read_body(JoinRequest)
+        # The audit log has the path, but not the body.
+        if role != machine.role:
+            raise bad_request(f"the role {machine.role} is not the one in the path")
+        validate_node_name(machine.name)
+        if machine.replaces:
+            validate_node_name(machine.replaces)
+        caller.set_subject(machine.name)
         token_role, labels = await self._tokens.verify_token(token, machine.name, machine.role)
         request.user = audit_user_of_join_token(token)
-        dry_run, replaced = is_dry_run(request), machine.replaces
+        replaced = machine.replaces
         machine = await self._validate_replacement(machine)
         # This only fails early. The route for certificates guards the node's name.
         if machine.role != "executor" and not machine.is_node and machine.replaces != machine.name:
@@ -96,6 +127,11 @@ class MachineJoinHandler:
         user = request.user
         register = partial(
             self._registrar.register, token_user=user.name, token_role=token_role, labels=labels
+        )
+        lost = (
+            (await self._retirements.inspect(replaced)).only_copies.names
+            if machine.replaces
+            else ()
         )
         try:
             if machine.replaces and not dry_run:
@@ -110,9 +146,7 @@ class MachineJoinHandler:
             response = await register(machine, dry_run=dry_run)
         except AlreadyExists as error:
             raise StatusError("AlreadyExists", error.message) from error
-        except Conflict as error:
-            raise StatusError("Conflict", error.message) from error
-        return json_response(msgspec.to_builtins(replace(response, replaced=replaced)))
+        return replace(response, replaced=replaced, lost=lost)
 
     async def _validate_replacement(self, machine: JoinRequest) -> JoinRequest:
         """Return the request, without `replaces` if that is done. Raises `StatusError`."""
@@ -153,11 +187,3 @@ class MachineJoinHandler:
         if ready_condition_status(node) == "True":
             message = f'node "{machine.name}" is still ready: only a dead one can be replaced'
             raise StatusError("Conflict", message)
-
-
-def is_dry_run(request: ApiRequest) -> bool:
-    """Return whether a request has `?dryRun=All`. Raises `StatusError`."""
-    dry_run = request.query.get("dryRun", "")
-    if dry_run not in ("", "All"):
-        raise bad_request('dryRun must be "All"')
-    return bool(dry_run)

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from decube.access.users import tenant_of
 from decube.apiserver.handlers.lists import list_response
 from decube.apiserver.http.content import negotiate_object_table_or_metadata
 from decube.apiserver.http.limits import InFlightLimiter, InFlightLimits, is_optional_watch
@@ -24,12 +25,13 @@ from decube.apiserver.tables.convertor import (
 )
 from decube.kit.offload import offload
 from decube.kube.errors import StatusError
+from decube.objects.namespace_start import read_namespace_start
 from decube.registry.cache.delegator import CacheDelegator
 from decube.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.registry.storage.list_items import encode_metadata_only_list_items
 from decube.registry.storage.listing import ListIterator, ListParameters
 from decube.registry.storage.rows import (
-    decode_for_response,
+    decode_stored_object,
     encode_for_storage,
     stored_object_to_response_json,
 )
@@ -61,6 +63,8 @@ _BOOKMARK_INTERVAL_S: Final = 60.0
 _DEFAULT_WATCH_TIMEOUT_S: Final = 1800
 _CHUNK_BYTES: Final = 256 * 1024
 _AWAITED_REVISIONS_MAX: Final = 1_000_000
+_FELL_BEHIND: Final = "the watch fell behind, or the store was restored: list again"
+_BEFORE_NAMESPACE: Final = "the resource version is older than the namespace: list again"
 
 
 class ReadHandler:
@@ -86,7 +90,7 @@ class ReadHandler:
 
     def hold_watch_slot(self, user: str) -> AbstractContextManager[None]:
         """Count a stream as one of a user's watches. Raises `StatusError` at the limit."""
-        return self._watches.hold_in_flight_slot(user)
+        return self._watches.hold_in_flight_slot(tenant_of(user))
 
     async def find_fresh_caches(self, kinds: Collection[ResourceKind]) -> set[ResourceKind]:
         """Wait briefly for caches to catch up with the store, and return the kinds that have."""
@@ -108,7 +112,7 @@ class ReadHandler:
                     weight, stored_object_to_response_json, kind, row.value, row.mod_revision
                 ),
             )
-        obj = await offload(weight, decode_for_response, kind, row.value, row.mod_revision)
+        obj = await offload(weight, decode_stored_object, kind, row.value, row.mod_revision)
         if representation == "PartialObjectMetadata":
             return json_response(partial_object_metadata(obj))
         version = {"resourceVersion": obj["metadata"]["resourceVersion"]}
@@ -136,11 +140,15 @@ class ReadHandler:
         return {**table, "metadata": metadata}
 
     async def list(
-        self, target: ResourceRequest, request: ApiRequest
+        self, target: ResourceRequest, request: ApiRequest, confinement: str
     ) -> Response | ChunkedResponse:
-        """Return a list of objects. Raises `StatusError`."""
+        """Return a list of objects. Raises `StatusError`.
+
+        `confinement` is the namespace of a user who may not read all, and thus no earlier one.
+        """
         validate_list_options(request.query, is_watch=False)
-        request.cleanup_callbacks.enter_context(self._lists.hold_in_flight_slot(request.user_name))
+        tenant = tenant_of(request.user_name, confinement)
+        request.cleanup_callbacks.enter_context(self._lists.hold_in_flight_slot(tenant))
         watch_cache = self._watch_caches.for_kind(target.kind)
         if revision := request.query.get_int("resourceVersion"):
             await self._reject_too_large_resource_version(watch_cache, revision)
@@ -148,7 +156,13 @@ class ReadHandler:
         query = parse_list_query(target, request.query, self._clock)
         await self._delegator.require_defined_versions(watch_cache, query)
         listing = self._delegator.new_list_iterator(watch_cache, query, revision_min)
+        if listing.revision and listing.revision < await self._find_start(confinement):
+            raise StatusError("Expired", _BEFORE_NAMESPACE)
         return await list_response(target.kind, listing, request, self._clock.now())
+
+    async def _find_start(self, namespace: str) -> int:
+        """Return the last revision before a namespace was created; 0 for no namespace."""
+        return (await read_namespace_start(self._store, namespace)).revision if namespace else 0
 
     async def _reject_too_large_resource_version(
         self, watch_cache: WatchCache, revision: int
@@ -166,15 +180,18 @@ class ReadHandler:
                 retryAfterSeconds=1,
             )
 
-    async def watch(self, target: ResourceRequest, request: ApiRequest) -> ChunkedResponse:
+    async def watch(
+        self, target: ResourceRequest, request: ApiRequest, confinement: str
+    ) -> ChunkedResponse:
         """Start a watch, and return its stream of events. Raises `StatusError`.
 
         As in Kubernetes, an expired `resourceVersion` yields an `ERROR` event, not an HTTP error.
         """
         validate_list_options(request.query, is_watch=True)
-        user = request.user_name
+        tenant = tenant_of(request.user_name, confinement)
+        is_optional = is_optional_watch(request.user_name, target)
         request.cleanup_callbacks.enter_context(
-            self._watches.hold_in_flight_slot(user, is_optional=is_optional_watch(user, target))
+            self._watches.hold_in_flight_slot(tenant, is_optional=is_optional)
         )
         query, allows_bookmarks = request.query, request.query.get_bool("allowWatchBookmarks")
         deadline_s = self._clock.monotonic_s() + (
@@ -187,6 +204,8 @@ class ReadHandler:
         scope = ListParameters(namespace=target.namespace, selection=encoder.selection)
         await self._delegator.require_defined_versions(watch_cache, scope)
         revision, initial = await self._start_revision_and_initial_events(target, query, encoder)
+        # Not an error by itself: the version of a list from an idle cache can be older.
+        start = await self._find_start(confinement if initial is None else "")
         try:
             await self._reject_watch_before_min_resource_version(watch_cache, query, revision)
             await self._reject_far_future_resource_version(watch_cache, revision)
@@ -205,8 +224,8 @@ class ReadHandler:
                     del chunk
             while (left_s := deadline_s - self._clock.monotonic_s()) > 0 and not encoder.has_failed:
                 pending = await subscription.next_events(min(left_s, _BOOKMARK_INTERVAL_S))
-                if subscription.is_expired:
-                    reason = "the watch fell behind, or the store was restored: list again"
+                if subscription.is_expired or (pending and pending[0].revision <= start):
+                    reason = _FELL_BEHIND if subscription.is_expired else _BEFORE_NAMESPACE
                     yield encoder.encode_error(StatusError("Expired", reason))
                     return
                 is_drained = subscription.is_draining and not pending

@@ -56,7 +56,7 @@ class ResourceMetricsHandler:
         """Get or list node or pod metrics, or store those a kubelet pushes. Raises API errors."""
         if target.verb == "create":
             reports = await _decode_cpu_and_memory_usage_reports(
-                await request.read_report(), request.header(b"content-type")
+                await request.read_decompressed_body(), request.header(b"content-type")
             )
             _forbid_reporting_metrics_of_other_nodes(reports, request.user_name)
             self._usage.store_reports(reports)

@@ -1,30 +1,38 @@
 """`POST /decube/v1/retirements/NAME`: removes a machine from the cluster, and locks it out.
 
-The order matters. Join tokens end first, or the machine could join again with one. Then its
-credentials end, so that it cannot register again. Deleting its pods ends their tokens, and deleting
-its Node takes it out of the pod network. Its server goes last, because that begins with a backup.
+The order matters. Backups and images are copied while the machine still responds. Join tokens end
+next, or the machine could join again with one. Then its credentials end, so that it cannot register
+again. Deleting its pods ends their tokens, and deleting its Node takes it out of the pod network.
+Its server goes last, because that begins with a backup.
 A repeated request completes an interrupted one. `?dryRun=All` runs only the checks.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Annotated, Protocol
 
 import structlog
 from msgspec.structs import replace
 
+from decube.apiserver.http.machines import DryRun, validate_node_name
 from decube.kit.errors import Conflict
 from decube.kube.errors import StatusError
 from decube.kube.kinds import NODES, PODS
 from decube.kube.metadata import name_of, namespace_of, uid_of
 from decube.kube.nodes import ready_condition_status
+from decube.model.joining import RETIREMENTS_ROUTE, Retirement, RetirementRequest
 from decube.registry.options import DeleteOptions
+from decube.serving.rest.cluster_routes import RouteCaller
+from decube.serving.rest.parameters import Path
+from decube.serving.rest.permissions import (
+    needs_cluster_admin,
+)
+from decube.serving.rest.routing import post
 
 if TYPE_CHECKING:
     from decube.apiserver.identity.join_tokens import JoinTokenManager
     from decube.kube.api import Pod
     from decube.kube.kinds import ResourceKind
-    from decube.model.joining import Retirement
     from decube.registry.cache.listers import ObjectLister
     from decube.registry.service import Registry
 
@@ -40,6 +48,10 @@ class MachineRemover(Protocol):
 
     async def inspect(self, name: str) -> Retirement:
         """Return a machine's roles and tokens. Raises `Conflict` if its server cannot be spared."""
+        ...
+
+    async def save_only_copies(self, name: str) -> None:
+        """Copy a machine's backups and images to others. Raises `Conflict` if one would be lost."""
         ...
 
     async def lock_out(self, name: str) -> None:
@@ -66,6 +78,33 @@ class RetirementHandler:
         self._listers = listers
         self._remover = remover
 
+    @post(
+        RETIREMENTS_ROUTE + "{name}",
+        needs_cluster_admin("retire machines"),
+        errors=(404, 409),
+        seat="none",
+        example={"allowsLoss": False},
+    )
+    async def retire_machine(
+        self,
+        caller: RouteCaller,
+        name: Annotated[str, Path(example="worker-9")],
+        body: RetirementRequest | None,
+        *,
+        dry_run: DryRun = False,
+    ) -> Retirement:
+        """Remove a machine from the cluster, and lock it out."""
+        validate_node_name(name)
+        options, found = body or RetirementRequest(), await self.inspect(name)
+        if dry_run:
+            return found
+        if not (found.is_known or options.allows_unknown):
+            raise StatusError("NotFound", f'no machine is called "{name}"')
+        if not options.allows_loss:
+            await self.save_only_copies(name)
+        await self.retire(name, caller.user.name)
+        return found
+
     async def inspect(self, name: str) -> Retirement:
         """Return what retiring a machine removes. Raises `StatusError` if it cannot be retired."""
         try:
@@ -80,6 +119,13 @@ class RetirementHandler:
             pods=len(await self._pods_on(name)),
             join_tokens=tuple(await self._tokens.ids_admitting(name)),
         )
+
+    async def save_only_copies(self, name: str) -> None:
+        """Copy a machine's backups and images to others. Raises `StatusError` if that fails."""
+        try:
+            await self._remover.save_only_copies(name)
+        except Conflict as error:
+            raise _conflict(error) from error
 
     async def retire(
         self, name: str, by: str, *, kept_token: str = "", keeps_node: bool = False

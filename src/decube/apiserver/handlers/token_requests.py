@@ -7,8 +7,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.access.users import service_account_user_name
 from decube.apiserver.identity.account_tokens import BINDABLE_KINDS
+from decube.kit.errors import Denied
+from decube.kit.ids import RandomIds
 from decube.kit.offload import offload
-from decube.kube.errors import bad_request, conflict, invalid, not_found
+from decube.kube.errors import bad_request, conflict, forbidden, invalid, not_found
 from decube.kube.field_errors import FieldErrorList
 from decube.kube.kinds import ResourceKind
 from decube.kube.metadata import Object, uid_of
@@ -19,10 +21,10 @@ from decube.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.registry.decoding import decode_request_object
 
 if TYPE_CHECKING:
+    from decube.access.namespace_trust import NamespaceTrust
     from decube.apiserver.http.request_info import ResourceRequest
     from decube.apiserver.identity.token_key import TokenSigningKey
     from decube.kit.clock import Clock
-    from decube.kit.ids import Ids
     from decube.registry.cache.listers import ObjectLister
     from decube.registry.options import WriteOptions
     from decube.registry.service import Registry
@@ -51,14 +53,15 @@ class TokenRequestHandler:
         key: TokenSigningKey,
         registry: Registry,
         listers: ObjectLister,
+        trust: NamespaceTrust,
         clock: Clock,
-        ids: Ids,
     ) -> None:
         self._key = key
         self._registry = registry
         self._listers = listers
         self._clock = clock
-        self._ids = ids
+        self._trust = trust
+        self._ids = RandomIds()
 
     async def handle(self, target: ResourceRequest, sent: Object, options: WriteOptions) -> Object:
         """Return the TokenRequest with a new token in its status. Raises `StatusError`."""
@@ -87,6 +90,8 @@ class TokenRequestHandler:
             await validate_node_token_request(
                 node, target.key, bound.get("pod"), audiences, self._listers
             )
+        if not set(spec["audiences"]) <= set(self._key.audiences):
+            await self._require_trust(target)
         issued_s = int(now.timestamp())
         claims: dict[str, Any] = {
             "namespace": target.namespace,
@@ -118,6 +123,13 @@ class TokenRequestHandler:
             "metadata": {**metadata, "creationTimestamp": rfc3339(now)},
             "status": {"token": token, "expirationTimestamp": expiration},
         }
+
+    async def _require_trust(self, target: ResourceRequest) -> None:
+        """Deny a team the identity of an earlier one. Others are reused as in Kubernetes."""
+        try:
+            await self._trust.require(target.namespace, only_of_teams=True)
+        except Denied as error:
+            raise forbidden(target.kind, target.name, error.message) from error
 
     def _set_defaults(self, spec: Object) -> None:
         spec["audiences"] = spec.get("audiences") or list(self._key.audiences)

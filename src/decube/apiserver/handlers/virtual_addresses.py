@@ -2,9 +2,10 @@
 
     /decube/kubernetes/virtual-addresses/IP      NODE MACHINE, or empty after a release
 
-A server only compares and swaps. Each renewal is a write, so it succeeds only with a majority of
-the store, and gives the key a new revision. The agents measure the time between revisions
-(`agent/virtual_addresses/election.py`), so neither a store's leases nor wall clocks matter.
+Each renewal is a write, so it succeeds only with a majority of the store, and gives the key a new
+revision. The agents measure the time between revisions (`agent/virtual_addresses/election.py`), so
+neither a store's leases nor wall clocks matter. A server does not rely on them: it replaces the
+claim of another node only once it has known that revision for `LEASE_S` itself.
 
 A server also watches the keys, and tells how long ago it saw each revision. An agent cannot read
 during an election of the store, which would otherwise be added to the time of a failover.
@@ -15,20 +16,22 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
-from decube.access.users import ADMINISTRATORS
-from decube.apiserver.http.responses import Response, json_response
+from decube.apiserver.auth.agents import AGENT_OF_NODE, NodeName
 from decube.kit.errors import Closed, DecubeError
 from decube.kit.net.local_addresses import own_addresses
-from decube.kube.errors import StatusError, bad_request
-from decube.kube.node_users import node_name_of_user
-from decube.model.virtual_addresses import Claim, ClaimRequest, ClaimResponse, pool_addresses
+from decube.kube.networks import VIRTUAL_ADDRESSES_PATH
+from decube.model.virtual_addresses import (
+    LEASE_S,
+    Claim,
+    ClaimRequest,
+    ClaimResponse,
+    pool_addresses,
+)
+from decube.serving.rest.routing import post
+from decube.store.row_format import RAW
+from decube.store.table import Table, commit, provided
 from decube.store.types import (
-    KeyRange,
-    Put,
     RangeRequest,
-    Txn,
     WatchRequest,
     has_revision,
     has_value,
@@ -37,14 +40,14 @@ from decube.store.types import (
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from decube.access.users import User
-    from decube.apiserver.http.request import ApiRequest
     from decube.kit.clock import Clock
     from decube.model.virtual_addresses import VirtualAddressConfig
     from decube.store.protocol import Store
     from decube.store.types import Compare, KeyValue
 
-_PREFIX: Final = b"/decube/kubernetes/virtual-addresses/"
+HOLDERS: Final = Table(
+    b"/decube/kubernetes/virtual-addresses/", RAW, "virtual addresses", beyond_quota=True
+)
 _WATCH_RETRY_S: Final = 1.0
 _WRITES_PER_TXN_MAX: Final = 64
 """etcd allows 128 compares."""
@@ -58,16 +61,19 @@ class VirtualAddressHandler:
         self._store, self._clock = store, clock
         self._addresses = frozenset(filter(None, (config.api, *pool_addresses(config.pool))))
         self._arrivals: dict[str, tuple[Claim, float]] = {}
+        self._known_since: dict[str, tuple[Claim, float]] = {}
+        """Unlike arrivals, this includes claims that were only read, and outlasts a watch."""
 
     async def watch_claims(self) -> None:
         """Note when each claim arrives, until cancelled."""
         while True:
             try:
-                async with self._store.watch(WatchRequest(range=KeyRange.prefix(_PREFIX))) as watch:
+                async with self._store.watch(WatchRequest(range=HOLDERS.keys())) as watch:
                     async for batch in watch:
-                        claims = (_decode(event.kv) for event in batch.events)
+                        claims = dict(_decode(event.kv) for event in batch.events)
                         now_s = self._clock.monotonic_s()
-                        self._arrivals |= {ip: (claim, now_s) for ip, claim in claims}
+                        self._arrivals |= {ip: (claim, now_s) for ip, claim in claims.items()}
+                        self._note(claims)
             except Closed:
                 return
             except DecubeError:
@@ -75,53 +81,72 @@ class VirtualAddressHandler:
             self._arrivals.clear()  # The store may have been restored.
             await self._clock.sleep(_WATCH_RETRY_S)
 
-    async def handle(self, user: User, request: ApiRequest, node: str) -> Response:
-        """Apply a `ClaimRequest` of a node's agent. Raises `StatusError` and `DecubeError`."""
-        if node_name_of_user(user) != node and ADMINISTRATORS not in user.groups:
-            raise StatusError("Forbidden", f'"{user.name}" is not the agent of node "{node}"')
-        try:
-            claims = msgspec.json.decode(await request.read_body(), type=ClaimRequest)
-        except msgspec.DecodeError as error:
-            raise bad_request(f"invalid claims of virtual addresses: {error}") from error
-        identity = f"{node} {claims.machine}"
+    @post(
+        VIRTUAL_ADDRESSES_PATH + "{node}",
+        AGENT_OF_NODE,
+        seat="none",
+        example={"machine": "192.0.2.11"},
+    )
+    async def claim_virtual_addresses(self, node: NodeName, body: ClaimRequest) -> ClaimResponse:
+        """Renew, release and acquire the addresses of a node, and return the holders of all."""
+        identity = f"{node} {body.machine}"
         holder = identity.encode()
-        may_hold = partial(self._may_hold, claims.machine)
-        renewals = {ip: (has_value(_key(ip), holder),) for ip in claims.renew if may_hold(ip)}
+        may_hold = partial(self._may_hold, body.machine)
+        renewals = {ip: (has_value(_key(ip), holder),) for ip in body.renew if may_hold(ip)}
         releases = {
             ip: (has_value(_key(ip), holder), has_revision(_key(ip), revision))
-            for ip, revision in claims.release.items()
-        }
-        acquisitions = {
-            ip: (has_revision(_key(ip), revision),)
-            for ip, revision in claims.acquire.items()
-            if may_hold(ip)
+            for ip, revision in body.release.items()
         }
         granted = await self._swap(renewals, holder)
         await self._swap(releases, b"")
-        granted += await self._swap(acquisitions, holder)
-        rows = (await self._store.range(RangeRequest(range=KeyRange.prefix(_PREFIX)))).kvs
-        current, now_s = dict(map(_decode, rows)), self._clock.monotonic_s()
+        current = await self._read_claims()
+        acquisitions = {
+            ip: (has_revision(_key(ip), revision),)
+            for ip, revision in body.acquire.items()
+            if may_hold(ip) and self._is_free(ip, current.get(ip, Claim()), revision, identity)
+        }
+        if acquisitions:
+            granted += await self._swap(acquisitions, holder)
+            current = await self._read_claims()
+        granted = [ip for ip in granted if current.get(ip, Claim()).holder == identity]
+        now_s = self._clock.monotonic_s()
         ages_s = {
             ip: now_s - arrived_s
             for ip, (claim, arrived_s) in self._arrivals.items()
             if current.get(ip) == claim
         }
-        response = ClaimResponse(
+        return ClaimResponse(
             identity=identity, granted=tuple(granted), claims=current, ages_s=ages_s
         )
-        return json_response(msgspec.to_builtins(response))
+
+    async def _read_claims(self) -> dict[str, Claim]:
+        rows = (await self._store.range(RangeRequest(range=HOLDERS.keys()))).kvs
+        claims = dict(map(_decode, rows))
+        self._note(claims)
+        return claims
+
+    def _note(self, claims: Mapping[str, Claim]) -> None:
+        now_s = self._clock.monotonic_s()
+        for ip, claim in claims.items():
+            if ip not in self._known_since or self._known_since[ip][0] != claim:
+                self._known_since[ip] = (claim, now_s)
+
+    def _is_free(self, ip: str, claim: Claim, revision: int, identity: str) -> bool:
+        """Return whether a node may replace the claim that was just read, naming its revision."""
+        if claim.revision != revision:
+            return False
+        if claim.holder in ("", identity):
+            return True
+        return self._clock.monotonic_s() - self._known_since[ip][1] >= LEASE_S
 
     async def _swap(self, conditions: Mapping[str, Sequence[Compare]], holder: bytes) -> list[str]:
         """Write the holder of addresses, and return those whose transaction has succeeded."""
         written = []
         for start in range(0, len(conditions), _WRITES_PER_TXN_MAX):
             ips = list(conditions)[start : start + _WRITES_PER_TXN_MAX]
-            txn = Txn(
-                compares=tuple(compare for ip in ips for compare in conditions[ip]),
-                success=tuple(Put(_key(ip), holder) for ip in ips),
-                beyond_quota=True,
-            )
-            if (await self._store.txn(txn)).succeeded:
+            checks = (provided(*conditions[ip]) for ip in ips)
+            puts = (HOLDERS.row(ip).overwriting(holder) for ip in ips)
+            if await commit(self._store, *checks, *puts):
                 written += ips
         return written
 
@@ -131,9 +156,9 @@ class VirtualAddressHandler:
 
 
 def _decode(row: KeyValue) -> tuple[str, Claim]:
-    ip = row.key.removeprefix(_PREFIX).decode(errors="replace")
+    ip = row.key.removeprefix(HOLDERS.prefix).decode(errors="replace")
     return ip, Claim(row.value.decode(errors="replace"), row.mod_revision)
 
 
 def _key(ip: str) -> bytes:
-    return _PREFIX + ip.encode()
+    return HOLDERS.row(ip).key

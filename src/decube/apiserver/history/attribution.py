@@ -99,5 +99,5 @@ def _time_of_deletion_request(metadata: Object) -> str:
     try:
         grace = timedelta(seconds=metadata.get("deletionGracePeriodSeconds") or 0)
         return rfc3339(datetime.fromisoformat(metadata["deletionTimestamp"]) - grace)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return ""

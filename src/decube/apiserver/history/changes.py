@@ -54,7 +54,7 @@ def differ_only_in_status(before: bytes, after: bytes) -> bool:
     """Return whether two JSON-encoded objects differ only in `status` and `managedFields`."""
     try:
         return _raw_fields_without_status(before) == _raw_fields_without_status(after)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, KeyError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError, KeyError:
         return False
 
 

@@ -60,7 +60,10 @@ class ObjectReverter:
         registry: Registry,
         source: HistoryObjectSelector,
         request: RevertRequest,
+        start_revision: int,
     ) -> None:
+        """Treat versions that were deleted or replaced by `start_revision` as compacted."""
+        self._start_revision = start_revision
         self._store = store
         self._registry = registry
         self._source = source
@@ -136,7 +139,8 @@ class ObjectReverter:
         if not 0 < revision <= current:
             return None
         # A compaction keeps the last version before it.
-        readable = max(revision, await oldest_readable_revision(self._store, current))
+        oldest = await oldest_readable_revision(self._store, current)
+        readable = max(revision, oldest, self._start_revision)
         request = RangeRequest(range=self._source.storage_key_range, revision=Revision(readable))
         try:
             rows = (await self._store.range(request)).kvs

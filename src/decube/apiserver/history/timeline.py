@@ -59,6 +59,8 @@ class TimelineQuery(NamedTuple):
     shown: TimelineFilter
     limit: int
     continue_token: str = ""
+    start_revision: int = 0
+    """What had been deleted or replaced by this revision is left out."""
 
 
 async def read_timeline(
@@ -87,12 +89,13 @@ class _TimelinePageReader:
     async def read(self) -> Timeline:
         current = await self._times.sample_current_revision()
         window = _parse_continue_token(self._query.continue_token, current)
-        oldest = await replay.oldest_readable_revision(self._store, current)
+        compacted = await replay.oldest_readable_revision(self._store, current)
+        oldest = max(compacted, self._query.start_revision)
         window = await self._collect_entries_newest_first(window, oldest)
         has_more = window.last > oldest or not await self._add_oldest_uncompacted_object_versions(
             oldest
         )
-        is_compacted = oldest > 1
+        is_compacted = oldest == compacted > 1
         return Timeline(
             items=self._entries,
             continue_token=f"{window.last}-{window.span}" if has_more else "",

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
     from decube.access.users import User
     from decube.registry.options import WriteOptions
+    from decube.serving.open_streams import Permit
     from decube.serving.rest.asgi import Receive, Scope
 
 
@@ -48,14 +49,20 @@ class ApiRequest:
         """The authenticated user, if it impersonates `user`."""
         self.object_name = ""
         """The name of the object for the audit log, if the path lacks it."""
+        self.audited_details = ""
+        """The `reason` in the audit log, unless the request fails."""
         self.target: ResourceRequest | None = None
         """The resource and verb, set after authentication. None for a non-resource URL."""
         self.audited_target: ResourceRequest | None = None
         """The object and verb for the audit log, if one of DeCube's own paths acts on an object."""
+        self.required_targets: tuple[ResourceRequest, ...] = ()
+        """What one of DeCube's own paths has authorized, to check it again while a stream runs."""
         self.flow_control_headers: tuple[tuple[bytes, bytes], ...] = ()
         """The response headers that name its FlowSchema and priority level."""
         self.seat_releaser: Callable[[], None] | None = None
         """Set while the request occupies a seat of its priority level."""
+        self.new_permit: Callable[[ApiRequest], Permit] | None = None
+        """Set by whoever has accepted its credential, to check that again while a stream runs."""
         self.reauthorize_parts: Callable[[], None] | None = None
         """Set by a stream of several watches, to end those that the user may no longer have."""
         self.write_options: WriteOptions | None = None
@@ -66,7 +73,7 @@ class ApiRequest:
         # Holds only the last value of a repeated header.
         self._headers_by_name = dict(scope["headers"])
         self._cleanup: ExitStack | None = None
-        self._receive = receive
+        self.receive = receive
 
     @property
     def cleanup_callbacks(self) -> ExitStack:
@@ -170,7 +177,7 @@ class ApiRequest:
 
     async def body_chunks(self) -> AsyncIterator[bytes]:
         """Yield the body as it arrives. Raises `StatusError` if it is cut off."""
-        while (message := await self._receive())["type"] == "http.request":
+        while (message := await self.receive())["type"] == "http.request":
             yield message.get("body", b"")
             if not message.get("more_body"):
                 return
@@ -180,7 +187,7 @@ class ApiRequest:
         """Read the whole body. Raises `StatusError` if it is cut off or is too large."""
         content = bytearray()
         while True:
-            message = await self._receive()
+            message = await self.receive()
             if message["type"] != "http.request":
                 # Without its body, a DELETE would lose `dryRun` and its preconditions.
                 raise bad_request("the request ended before its body")
@@ -192,13 +199,13 @@ class ApiRequest:
                 return bytes(content) + chunk if content else chunk
             content += chunk
 
-    async def read_report(self) -> bytes:
-        """Like `read_body`, for an agent's report, which may have `Content-Encoding: gzip`."""
-        body = await self.read_body()
+    async def read_decompressed_body(self, bytes_max: int = _BODY_BYTES_MAX) -> bytes:
+        """Like `read_body`, for a body that may have `Content-Encoding: gzip`, as agents send."""
+        body = await self.read_body(bytes_max)
         if self.header(b"content-encoding").lower() != "gzip":
             return body
         try:
-            return decompress(body, _BODY_BYTES_MAX)
+            return decompress(body, bytes_max)
         except ExpandsTooMuchError as error:
             raise StatusError("RequestEntityTooLarge", f"the body {error}") from error
         except ValueError as error:

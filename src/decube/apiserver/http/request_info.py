@@ -132,10 +132,8 @@ def resolve_resource_request(
 def parse_object_path_after_prefix(
     catalogue: KindCatalogue, path: str, prefix: str
 ) -> ResourceRequest:
-    """Parse `prefix` followed by an object's API path as a `get` of it. Raises `StatusError`."""
-    target = resolve_resource_request(
-        catalogue, "GET", path.removeprefix(prefix), QueryParameters()
-    )
+    """Parse the API path that follows `prefix` as a `get` of an object. Raises `StatusError`."""
+    target = resolve_resource_request(catalogue, "GET", path, QueryParameters())
     if target is None or "watch" not in target.kind.verbs:
         raise StatusError("NotFound", "this server does not store objects of this resource")
     is_object = target.verb == "get" and not target.subresource

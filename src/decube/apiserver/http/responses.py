@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import hashlib
 import zlib
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, override
 
 import msgspec
-from typing_extensions import override
 
 from decube.kit.http.negotiation import GZIP_WINDOW_BITS
 from decube.kit.offload import estimate_json_cost

@@ -244,7 +244,7 @@ def is_token_of_earlier_key(key: TokenSigningKey, token: bytes) -> bool:
     """Return whether a legacy token must be issued again, because another key signs now."""
     try:
         return key.is_rotated and parse_jwt(token.decode()).key_id != key.id
-    except (Unauthenticated, UnicodeDecodeError):
+    except Unauthenticated, UnicodeDecodeError:
         return False
 
 

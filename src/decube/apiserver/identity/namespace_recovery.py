@@ -35,7 +35,7 @@ def narrow_namespace(restored: bytes, later: bytes) -> bytes | None:
         old, new = (
             msgspec.json.decode(value, type=_Namespace).metadata for value in (restored, later)
         )
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return None
     labels, annotations = dict(old.labels), old.annotations
     if _strictness(new) > _strictness(old):

@@ -93,7 +93,7 @@ def fingerprint_token_bound_object(
         stored = _OBJECTS.decode(value)
         if stored.encrypted and encryption is not None:
             stored = _OBJECTS.decode(encryption.decrypt(stored.encrypted, "secret", key))
-    except (msgspec.DecodeError, UnicodeDecodeError, UnknownSecret, UnreadableValue):
+    except msgspec.DecodeError, UnicodeDecodeError, UnknownSecret, UnreadableValue:
         stored = _PartialTokenBoundObject()
     identity, is_token = stored.metadata.uid, stored.type == TOKEN_SECRET_TYPE
     if is_token and stored.data is not None:

@@ -125,7 +125,7 @@ class NodeCertificateSigner:
             if not self._has_seen(credential_id(der)):
                 certificate.verify_directly_issued_by(self._certificate_authority.certificate)
             key = read_csr(request.encode()).public_key()
-        except (InvalidSignature, ValueError, TypeError):
+        except InvalidSignature, ValueError, TypeError:
             return False
         names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
         is_node = [name.value for name in names] == [f"{NODE_USER_PREFIX}{node}"]

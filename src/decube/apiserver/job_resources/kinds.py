@@ -7,10 +7,9 @@ Only discovery, OpenAPI and their handler do, as for an aggregated API.
 from __future__ import annotations
 
 from functools import cached_property
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, override
 
 import msgspec
-from typing_extensions import override
 
 from decube.access.permissions import Attributes, Permission
 from decube.kube.custom_types import CustomResourceVersion

@@ -52,7 +52,7 @@ class DeletedPodArchive:
                 head = file.readline()
             try:
                 pod = msgspec.json.decode(head, type=DeletedPod)
-            except (msgspec.DecodeError, UnicodeDecodeError):
+            except msgspec.DecodeError, UnicodeDecodeError:
                 pod = None
             if pod is not None and path.name.endswith(f".{_digest_of_pod(pod)}"):
                 self._index(path.name, pod, len(head), path.stat().st_size)
@@ -86,7 +86,7 @@ class DeletedPodArchive:
         path = self._directory / f"{_digest(namespace_uid)}.{_digest_of_pod(pod)}"
         try:
             content = zlib.decompress(path.read_bytes().partition(b"\n")[2])
-        except (FileNotFoundError, zlib.error):
+        except FileNotFoundError, zlib.error:
             return None
         return msgspec.json.decode(content, type=_Logs)[index]
 

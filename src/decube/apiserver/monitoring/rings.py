@@ -77,7 +77,7 @@ def read_ring(path: Path, ring: Ring, first: int, count: int) -> list[Values | N
 
 def add_up(first: Values, second: Values) -> Values:
     """Return the sums of two slots."""
-    return tuple(map(operator.add, first, second))
+    return tuple(map(operator.add, first, second, strict=False))
 
 
 def consolidate(slots: Sequence[Values | None]) -> Values | None:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter as Tally
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Final
 
 from prometheus_client import Counter, Gauge, Histogram
 
+from decube.apiserver.http.limits import SharedTurns
 from decube.kube.errors import StatusError
 from decube.plans.types import SandboxLimits
 
@@ -20,7 +20,9 @@ if TYPE_CHECKING:
 RUNNING_MAX: Final = 2
 ADMITTED_MAX: Final = 8
 """Those that run or wait."""
-ADMITTED_PER_USER_MAX: Final = 3
+FIRST_PLANS_ADMITTED_MAX: Final = 32
+"""The same limit for a tenant that has no other plan, which keeps room for each team."""
+ADMITTED_PER_TENANT_MAX: Final = 3
 WAIT_S_MAX: Final = 60
 _RETRY_AFTER_S: Final = 5
 _BUCKETS_S: Final = (0.5, 1, 2, 4, 8, 15, 30, 60, 120, 300)
@@ -37,38 +39,31 @@ def sandbox_limits(server_memory_bytes: int | None) -> SandboxLimits:
 
 
 class PlanLimiter:
-    """Runs a few plans at a time, and only one of each user, so that nobody can take all turns."""
+    """Runs a few plans at a time, and only one of each tenant, so that nobody takes all turns."""
 
     def __init__(self) -> None:
-        self._running = asyncio.Semaphore(RUNNING_MAX)
-        self._admitted: Tally[str] = Tally()
-        self._turns: dict[str, asyncio.Lock] = {}
+        self._turns = SharedTurns(RUNNING_MAX, per_tenant_max=1)
 
     def __len__(self) -> int:
         """Return the number of plans that run or wait."""
-        return self._admitted.total()
+        return self._turns.unfinished.total()
 
     @asynccontextmanager
-    async def turn(self, user: str) -> AsyncIterator[None]:
-        """Wait until a user's plan may run. Raises `StatusError`."""
-        if self._admitted[user] >= ADMITTED_PER_USER_MAX:
-            raise _too_many(f"you have {ADMITTED_PER_USER_MAX} unfinished plans")
-        if len(self) >= ADMITTED_MAX:
-            raise _too_many(f"this server has {ADMITTED_MAX} unfinished plans")
-        self._admitted[user] += 1
-        own_turn = self._turns.setdefault(user, asyncio.Lock())
+    async def turn(self, tenant: str) -> AsyncIterator[None]:
+        """Wait until a tenant's plan may run. Raises `StatusError`."""
+        unfinished = self._turns.unfinished[tenant]
+        if unfinished >= ADMITTED_PER_TENANT_MAX:
+            raise _too_many(f"{tenant} has {unfinished} unfinished plans")
+        if len(self) >= (ADMITTED_MAX if unfinished else FIRST_PLANS_ADMITTED_MAX):
+            raise _too_many(f"this server has {len(self)} unfinished plans")
         try:
-            async with asyncio.timeout(WAIT_S_MAX) as waiting, own_turn, self._running:
+            async with asyncio.timeout(WAIT_S_MAX) as waiting, self._turns.turn(tenant):
                 waiting.reschedule(None)
                 yield
         except TimeoutError as error:
             if not waiting.expired():
                 raise
             raise _too_many(f"other plans kept this one waiting for {WAIT_S_MAX} s") from error
-        finally:
-            self._admitted[user] -= 1
-            if not self._admitted[user]:
-                del self._admitted[user], self._turns[user]
 
 
 def _too_many(reason: str) -> StatusError:

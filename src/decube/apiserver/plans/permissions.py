@@ -15,8 +15,10 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
+from decube.access.permissions import GROUP
 from decube.apiserver.http.request_info import ResourceRequest
 from decube.kube import kinds
+from decube.kube.docker.deployed_objects import DEPLOY_MANAGER, is_secret_of_revision
 from decube.kube.errors import StatusError, bad_request
 from decube.kube.kinds import ResourceKind
 from decube.plans.api import unknown
@@ -45,7 +47,9 @@ _WEBHOOK_KINDS: Final = (
 )
 
 
-def required_permissions(catalogue: KindCatalogue, body: PlanBody) -> Iterator[ResourceRequest]:
+def required_permissions(
+    catalogue: KindCatalogue, body: PlanBody, access: ApiServerAccessControl, user: User
+) -> Iterator[ResourceRequest]:
     """Yield the requests that the user must be allowed to make. Raises `StatusError`."""
     if body.survive:
         yield _LIST_NODES
@@ -58,10 +62,31 @@ def required_permissions(catalogue: KindCatalogue, body: PlanBody) -> Iterator[R
         if kind := catalogue.resolve_group_kind(api_version.rpartition("/")[0], kind_name):
             scope = (namespace or "default") if kind.is_namespaced else ""
             verb = "update" if isinstance(change, Update) else "patch"
-            yield ResourceRequest(kind, verb, scope, name)
+            target = ResourceRequest(kind, verb, scope, name)
+            yield delegated_permission(change, target, access, user) or target
             defines_kinds |= kind.kind == "CustomResourceDefinition"
         elif not defines_kinds:
             raise bad_request(f"the server has no {kind_name} in {api_version}")
+
+
+def delegated_permission(
+    change: Apply, target: ResourceRequest, access: ApiServerAccessControl, user: User
+) -> ResourceRequest | None:
+    """Return the right by which the server writes a deployment's Secret for a user, if it does."""
+    is_deployed = target.kind is kinds.SECRETS and change.field_manager == DEPLOY_MANAGER
+    if not (is_deployed and is_secret_of_revision(change.manifest)):
+        return None
+    variables = ResourceRequest(_kind_named(GROUP, "variables"), "update", target.namespace)
+    is_delegated = _is_allowed(access, user, variables) and not _is_allowed(access, user, target)
+    return variables if is_delegated else None
+
+
+def _is_allowed(access: ApiServerAccessControl, user: User, target: ResourceRequest) -> bool:
+    try:
+        access.authorize(user, target)
+    except StatusError:
+        return False
+    return True
 
 
 def _permissions_of(change: Change) -> Iterator[ResourceRequest]:
@@ -148,7 +173,8 @@ class ReportFilter:
         pods = entry.pods if self._may_list("pods", entry.subject.namespace) else []
         if not self._may_list("nodes"):
             pods = [replace(pod, from_node="", to_node="") for pod in pods]
-        return replace(entry, causes=causes, pods=pods)
+        affected = list(filter(self._may_see, entry.affected))
+        return replace(entry, causes=causes, pods=pods, affected=affected)
 
     def _may_see(self, subject: Subject) -> bool:
         if not subject.resource:
@@ -161,10 +187,5 @@ class ReportFilter:
 
     def _is_authorized(self, group: str, resource: str, namespace: str, name: str) -> bool:
         verb = "get" if name else "list"
-        try:
-            self._access.authorize(
-                self._user, ResourceRequest(_kind_named(group, resource), verb, namespace, name)
-            )
-        except StatusError:
-            return False
-        return True
+        target = ResourceRequest(_kind_named(group, resource), verb, namespace, name)
+        return _is_allowed(self._access, self._user, target)

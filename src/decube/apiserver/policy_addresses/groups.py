@@ -63,7 +63,6 @@ class NetworkPolicyPeerIpSubscription:
         """Return the queued changes of pod IPs as one message for the agent, and clear them."""
         update = PeerPodIpUpdate(gone=sorted(self._dropped))
         for group_id, elements in self._pending.items():
-            update.added[group_id] = []  # Older agents read only the groups that are listed here.
             for element, is_added in elements.items():
                 removed, added = update.removed_and_added_ips(ip_family_of(element))
                 (added if is_added else removed).setdefault(group_id, []).append(element)
@@ -219,5 +218,5 @@ def _parse_selector_or_match_nothing(selector: str) -> Selector:
     """Parse a label selector in JSON. An invalid selector matches nothing."""
     try:
         return _SELECTOR_DECODER.decode(selector).selector()
-    except (Invalid, msgspec.DecodeError):
+    except Invalid, msgspec.DecodeError:
         return Selector((Requirement("", Operator.IN),))

@@ -90,10 +90,8 @@ class NetworkPolicyPeerIpPublisher:
         await self._has_subscriber.wait()
         while True:
             self._clear_index_and_close_streams()
-            try:
+            with suppress(Compacted):  # events were missed: start over
                 await self._list_and_watch()
-            except* Compacted:
-                pass  # events were missed: start over
 
     def _clear_index_and_close_streams(self) -> None:
         """Forget all pods and policies, and close the agents' streams so that they resync."""

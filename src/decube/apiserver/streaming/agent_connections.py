@@ -30,7 +30,7 @@ from decube.serving.rest.transport.connection import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Collection
 
     from decube.kit.ids import Ids
     from decube.kube.api import Pod
@@ -59,7 +59,6 @@ class ResponseStatusAndHeaders(NamedTuple):
     status: int
     headers: list[tuple[str, str]]
     is_framed: bool = False
-    """Whether the body is in frames. Agents of earlier releases never send them."""
 
 
 class AgentConnection:
@@ -143,6 +142,11 @@ class AgentConnectionBroker:
         """The task queue of each open request, by node, newest last."""
         self._pending: dict[str, asyncio.Future[AgentConnection]] = {}
 
+    @property
+    def nodes(self) -> Collection[str]:
+        """The nodes whose agents are connected to this server."""
+        return self._agents.keys()
+
     async def stream_dial_back_requests(self, node: str) -> AsyncGenerator[bytes]:
         """Stream requests to a node agent (kubelet) to connect back to this API server.
 
@@ -189,6 +193,19 @@ class AgentConnectionBroker:
             raise
         finally:
             del self._pending[link_id]
+
+    async def is_agent_responding(self, node: str) -> bool:
+        """Return whether a node's agent connects back when it is asked to."""
+        pod = {"namespace": "", "name": node, "uid": ""}
+        task = {"kind": "kubelet", "method": "GET", "path": "/healthz", "pod": pod}
+        try:
+            link = await self.request_dial_back_connection(
+                node, {**task, "container": "", "query": "", "headers": {}}
+            )
+        except StatusError:
+            return False
+        link.close()
+        return True
 
     async def accept_dial_back_connection(self, link_id: str, scope: Scope, send: Send) -> None:
         """Accept the connection that a node agent was asked to open, and hold it until closed."""

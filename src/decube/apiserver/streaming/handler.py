@@ -1,7 +1,4 @@
-"""The subresources that a pod's agent serves: `log`, `exec`, `attach`, `portforward`, `proxy`.
-
-Also the endpoints that agents call, since they open all connections (see `agent_connections`).
-"""
+"""The subresources that a pod's agent serves: `log`, `exec`, `attach`, `portforward`, `proxy`."""
 
 from __future__ import annotations
 
@@ -11,12 +8,12 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlencode
 
-from decube.access.users import ADMINISTRATORS, User
+from decube.access.users import tenant_of
+from decube.apiserver.http.limits import InFlightLimiter
+from decube.apiserver.http.request_info import ResourceRequest
 from decube.apiserver.http.responses import (
-    ChunkedResponse,
     HijackedResponse,
     Response,
-    path_not_found_error,
 )
 from decube.apiserver.http.websockets import select_log_subprotocol, wrap_send_for_websocket_log
 from decube.apiserver.streaming.agent_connections import (
@@ -28,23 +25,23 @@ from decube.apiserver.streaming.websocket_translation import select_websocket_tr
 from decube.client.kubernetes.errors import SIMULATED_NODE
 from decube.kit.net.addresses import PORT_MAX
 from decube.kube.errors import StatusError, bad_request
-from decube.kube.kinds import NODES
-from decube.kube.metadata import Object, name_of
-from decube.kube.node_users import node_name_of_user
+from decube.kube.kinds import NODES, SECRETS
+from decube.kube.metadata import Object, labels_of, name_of, namespace_of
 from decube.kube.nodes import is_simulated
 from decube.kube.pods import all_containers
+from decube.model.labels import LOG_SECRET_LABEL
 from decube.model.names import quoted
 from decube.registry.options import WriteOptions
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from decube.access.users import User
     from decube.apiserver.http.request import ApiRequest
-    from decube.apiserver.http.request_info import ResourceRequest
-    from decube.apiserver.policy_addresses.publisher import NetworkPolicyPeerIpPublisher
     from decube.apiserver.streaming.agent_connections import AgentConnectionBroker
     from decube.kube.api import Pod
     from decube.registry.service import Registry
 
-AGENTS_PATH: Final = "/decube/v1/agents/"
 STREAMING_SUBRESOURCES: Final = frozenset({"attach", "exec", "log", "portforward", "proxy"})
 
 _FORWARDED_HEADERS: Final = (
@@ -57,7 +54,10 @@ _FORWARDED_HEADERS: Final = (
 )
 """The headers that negotiate the streaming protocol between the client and the runtime."""
 _STREAM_OPTIONS: Final = ("stdin", "stdout", "stderr", "tty")
-_BOOLEAN_OPTIONS: Final = (*_STREAM_OPTIONS, "follow", "previous", "timestamps")
+_BOOLEAN_OPTIONS: Final = (*_STREAM_OPTIONS, "follow", "hangup", "previous", "timestamps")
+_OF_TEAMS_MAX: Final = 10_000
+_OF_ONE_TEAM_MAX: Final = 150
+"""Through three servers, a team then has less than the 500 streams that an agent serves."""
 _PORT: Final = re.compile(r"[0-9]{1,5}")
 _PULL_FAILURES: Final = {
     "ErrImagePull": "image can't be pulled",
@@ -71,18 +71,25 @@ class PodStreamHandler:
     def __init__(
         self,
         registry: Registry,
-        addresses: NetworkPolicyPeerIpPublisher,
         links: AgentConnectionBroker,
+        authorize: Callable[[User, ResourceRequest], None],
     ) -> None:
+        self._authorize = authorize
         self._registry = registry
-        self._addresses = addresses
         self._links = links
+        self._of_teams = InFlightLimiter("streams to pods", _OF_TEAMS_MAX, _OF_ONE_TEAM_MAX)
         self._proxy = ProxyHandler(registry, self._links)
 
     async def handle(
-        self, target: ResourceRequest, request: ApiRequest
+        self, target: ResourceRequest, request: ApiRequest, confinement: str
     ) -> Response | HijackedResponse:
-        """Admit a client's request, and relay it to the pod's agent. Raises `StatusError`."""
+        """Admit a client's request, and relay it to the pod's agent. Raises `StatusError`.
+
+        `confinement` is the namespace of a user who has no such permission in all.
+        """
+        if confinement:
+            tenant = tenant_of(request.user_name, confinement)
+            request.cleanup_callbacks.enter_context(self._of_teams.hold_in_flight_slot(tenant))
         if target.subresource == "log":
             select_log_subprotocol(request)
         else:
@@ -92,6 +99,8 @@ class PodStreamHandler:
         if target.subresource == "proxy":
             return await self._proxy.handle(target, request)
         pod = await self._registry.get(target.kind, *target.key)
+        if target.subresource == "log" and request.user is not None:
+            self._authorize_log_with_secrets(request.user, pod)
         node = pod.get("spec", {}).get("nodeName", "")
         if not node and target.subresource == "log":
             return Response(HTTPStatus.NO_CONTENT, b"")
@@ -113,7 +122,7 @@ class PodStreamHandler:
             "container": container,
             "query": _canonical_query_for_node_agent(request),
             "headers": headers,
-            "accepts_frames": True,
+            "accepts_frames": True,  # Agents before 0.9.0 send raw bytes without it.
         }
         if translation := select_websocket_translation(target.subresource, request):
             task["method"] = "POST"
@@ -132,6 +141,16 @@ class PodStreamHandler:
             partial(relay_agent_response_to_client, link, on_upgrade=serve, is_command=is_command)
         )
 
+    def _authorize_log_with_secrets(self, user: User, pod: Pod) -> None:
+        """Raise a 403 `StatusError` if a log can show a Secret that the user may not read."""
+        if not (name := labels_of(pod).get(LOG_SECRET_LABEL)):
+            return
+        try:
+            # A patch returns the Secret too, and the role of executors has no `get`.
+            self._authorize(user, ResourceRequest(SECRETS, "patch", namespace_of(pod), name))
+        except StatusError:
+            self._authorize(user, ResourceRequest(SECRETS, "get", namespace_of(pod), name))
+
     async def _reject_pod_on_simulated_node(self, name: str, target: ResourceRequest) -> None:
         """Raise a 503 `StatusError` if the pod's node is simulated, like a KWOK node."""
         try:
@@ -144,32 +163,6 @@ class PodStreamHandler:
                 f"node {name}, which runs no containers"
             )
             raise StatusError("ServiceUnavailable", message, causes=[{"reason": SIMULATED_NODE}])
-
-    def handle_request_from_node_agent(
-        self, method: str, node: str, rest: str
-    ) -> ChunkedResponse | HijackedResponse:
-        """Serve a request that `authorize_agent_path` has admitted. Raises `StatusError`.
-
-        GET  NODE/tasks              a stream of requests to connect back, as for `exec` or logs
-        POST NODE/links/ID           the connection that the agent opens for one such request
-        GET  NODE/policy-addresses   the pod IPs that its NetworkPolicies select
-        """
-        if (method, rest) == ("GET", "tasks"):
-            return ChunkedResponse(self._links.stream_dial_back_requests(node), is_endless=True)
-        if (method, rest) == ("GET", "policy-addresses"):
-            return ChunkedResponse(self._addresses.stream_peer_ip_updates(node), is_endless=True)
-        kind, _, link_id = rest.partition("/")
-        if (method, kind) == ("POST", "links"):
-            return HijackedResponse(partial(self._links.accept_dial_back_connection, link_id))
-        raise path_not_found_error()
-
-
-def authorize_agent_path(user: User, request: ApiRequest) -> tuple[str, str]:
-    """Return the node and the rest of a path that only its agent may use. Raises `StatusError`."""
-    node, _, rest = request.path.removeprefix(AGENTS_PATH).partition("/")
-    if (not node or node_name_of_user(user) != node) and ADMINISTRATORS not in user.groups:
-        raise StatusError("Forbidden", f'"{user.name}" is not the agent of node "{node}"')
-    return node, rest
 
 
 def _canonical_query_for_node_agent(request: ApiRequest) -> str:

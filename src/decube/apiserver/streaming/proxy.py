@@ -100,7 +100,7 @@ class ProxyHandler:
             "path": path or "/",
             "port": backend.port,
             "is_secure": address.scheme == "https",
-            "accepts_frames": True,
+            "accepts_frames": True,  # Agents before 0.9.0 send raw bytes without it.
         }
         link = await self._links.request_dial_back_connection(backend.node, task)
         request.cleanup_callbacks.callback(link.close)

@@ -3,6 +3,9 @@
 The agent is asked for a SPDY connection instead. `v5.channel.k8s.io`, which can close stdin, is
 translated like in kube-apiserver's `StreamTranslatorHandler`. A port forwarding of kubectl is
 already SPDY, in binary messages, like in `TunnelingHandler`. Older protocols pass unchanged.
+
+With `hangup=true`, the node ends the command when the connection closes. The client then has to
+respond to pings, since TCP takes more than ten minutes to notice that it is gone.
 """
 
 from __future__ import annotations
@@ -30,6 +33,7 @@ _STREAM_TYPES: Final = ("stdin", "stdout", "stderr", "error", "resize")
 _STDIN, _STDOUT, _STDERR, _ERROR, _RESIZE = range(len(_STREAM_TYPES))
 _CLOSE_SIGNAL: Final = 255
 _PING_INTERVAL_S: Final = 15.0
+_MISSED_PINGS_MAX: Final = 4
 _LINGER_S_MAX: Final = 5.0
 _BYTES_BETWEEN_PONGS: Final = 32 << 10
 """client-go gives up after a minute without a pong, and those for its pings queue behind output."""
@@ -59,9 +63,8 @@ def select_websocket_translation(
             _RESIZE: flag("tty"),
         }
         requested = [channel for channel, is_requested in channels.items() if is_requested]
-        return WebSocketTranslation(
-            "v4.channel.k8s.io", partial(_translate_websocket_exec_to_spdy, requested)
-        )
+        serve = partial(_translate_websocket_exec_to_spdy, requested, hangs_up=flag("hangup"))
+        return WebSocketTranslation("v4.channel.k8s.io", serve)
     return None
 
 
@@ -77,7 +80,7 @@ async def _tunnel_spdy_over_websocket(link: AgentConnection, scope: Scope, send:
 
 
 async def _translate_websocket_exec_to_spdy(
-    channels: list[int], link: AgentConnection, scope: Scope, send: Send
+    channels: list[int], link: AgentConnection, scope: Scope, send: Send, *, hangs_up: bool
 ) -> None:
     transport = _SpdyTransport(link)
     connection = SpdyConnection(transport, transport, is_client=True)
@@ -103,6 +106,10 @@ async def _translate_websocket_exec_to_spdy(
                 await transport.drain()
 
     async def wait_for_client_to_leave() -> None:
+        if hangs_up:
+            silence = socket.ping_until_silent(_PING_INTERVAL_S, _MISSED_PINGS_MAX)
+            await wait_for_any(socket.wait_until_closed(), silence)
+            return
         await socket.wait_until_closed()
         if _STDIN in inputs:  # Clients upload a file and close at once. The command must get all.
             await wait_at_most(finish_stdin_and_wait(), _LINGER_S_MAX)

@@ -155,7 +155,7 @@ def _convert_to_column_type(value: Any, column_type: str, now: datetime) -> Any:
     if column_type == "date":
         try:
             return format_age(value, now) if isinstance(value, str) else None
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             return "<invalid>"
     python_type = _PYTHON_TYPES[column_type]
     if python_type is bool or isinstance(value, bool):

@@ -176,7 +176,7 @@ def _format_hpa_metric(metric: dict[str, Any], current: dict[str, Any]) -> str:
 def _format_hpa_targets(autoscaler: Object, _: datetime) -> str:
     metrics = autoscaler["spec"].get("metrics") or ()
     current = autoscaler.get("status", {}).get("currentMetrics") or []
-    measured = [*current, *[{}] * (len(metrics) - len(current))]
+    measured: list[Object] = [*current, *[{}] * (len(metrics) - len(current))]
     formatted = [_format_hpa_metric(*pair) for pair in zip(metrics, measured, strict=False)]
     more = len(formatted) - _METRICS_SHOWN_MAX
     current_values = ", ".join(formatted[:_METRICS_SHOWN_MAX]) or NONE

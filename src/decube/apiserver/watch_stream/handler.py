@@ -13,12 +13,10 @@ from collections import Counter, deque
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
 from decube.apiserver.http.request_info import ResourceRequest
 from decube.apiserver.http.responses import ChunkedResponse
 from decube.apiserver.watch_stream.shared_views import SharedView, SharedViews, view_type_of
-from decube.kube.errors import StatusError, bad_request
+from decube.kube.errors import StatusError
 from decube.kube.kinds import NODES
 from decube.kube.watch_stream.messages import KEEPALIVE_S, StreamEvent, StreamRequest
 from decube.kube.watch_stream.views import VERSION_VIEW
@@ -36,6 +34,7 @@ if TYPE_CHECKING:
     from decube.kube.kinds import ResourceKind
     from decube.kube.watch_stream.messages import WatchRequest, WatchSpec
     from decube.registry.cache.watch_caches import WatchCacheManager
+    from decube.serving.rest.cluster_routes import RouteCaller
     from decube.serving.rest.streams import Drain
 
 _SPREAD_S_PER_NODE: Final = 0.004
@@ -74,13 +73,11 @@ class WatchStreamHandler:
         self._admission = asyncio.Lock()
         self._streams: dict[str, list[_Stream]] = {}
 
-    async def handle(self, user: User, node: str, request: ApiRequest) -> ChunkedResponse:
+    async def handle(self, caller: RouteCaller, node: str, request: ApiRequest) -> ChunkedResponse:
         """Open a stream for a user who may act as a node's agent. Raises `StatusError`."""
+        user = caller.user
         request.cleanup_callbacks.enter_context(self._reads.hold_watch_slot(user.name))
-        try:
-            watches = msgspec.json.decode(await request.read_body(), type=StreamRequest).watches
-        except msgspec.DecodeError as error:
-            raise bad_request(f"the watches cannot be read: {error}") from error
+        watches = (await caller.read_body(StreamRequest)).watches
 
         def is_allowed(spec: WatchSpec) -> bool:
             return self._is_allowed(user, spec)

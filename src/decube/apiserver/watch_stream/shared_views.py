@@ -7,11 +7,10 @@ drops one that leaves the reduced object as it was.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, override
 
 import msgspec
 import structlog
-from typing_extensions import override
 
 from decube.kube import kinds
 from decube.kube.errors import bad_request

@@ -16,10 +16,11 @@ import asyncio
 import contextlib
 import functools
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.archives.location.bucket_errors import (
     NO_RESPONSE,
+    is_bucket_missing,
     is_range_not_satisfiable,
     translate_bucket_error,
 )
@@ -45,7 +46,6 @@ if TYPE_CHECKING:
     Buffer = Bytes | bytes
     Bucket = S3Store | GCSStore | AzureStore
 
-Result = TypeVar("Result")
 
 PART_BYTES: Final = 8 << 20
 RANGE_BYTES: Final = 4 << 20
@@ -266,7 +266,7 @@ class BucketLocation:
         try:
             await obstore.delete_async(self._bucket, key)
         except FileNotFoundError as error:
-            if "NoSuchBucket" in str(error):
+            if is_bucket_missing(error):
                 raise
 
     def _require_credentials(self) -> None:
@@ -274,7 +274,7 @@ class BucketLocation:
         if self.auth_error is not None:
             raise Unauthenticated(self.auth_error.message, **self.auth_error.details)
 
-    async def _call_obstore(
+    async def _call_obstore[Result](
         self, verb: str, key: str, doing: Awaitable[Result], seconds_max: float | None = CALL_S_MAX
     ) -> Result:
         """Await a call of obstore, and translate its errors."""

@@ -78,11 +78,16 @@ def is_range_not_satisfiable(error: Exception) -> bool:
     return _parse_http_status(str(error)) == "416"
 
 
+def is_bucket_missing(error: Exception) -> bool:
+    """Return whether a `FileNotFoundError` is about the bucket, and not about an object."""
+    return _parse_code(str(error)) in _NO_BUCKET
+
+
 def translate_bucket_error(verb: str, url: str, key: str, error: Exception) -> DecubeError:
     """Translate an obstore exception to a `DecubeError`."""
     text = str(error)
     target = f"{url}/{key}" if key else url
-    code = "".join(match.groups(default="")) if (match := _CODE.search(text)) else ""
+    code = _parse_code(text)
     region = match[1] if (match := _REGION.search(text)) else ""
     if isinstance(error, FileNotFoundError) and verb == "read" and code not in _NO_BUCKET:
         return NotFound(f"{target} does not exist")
@@ -101,7 +106,8 @@ def translate_response(verb: str, target: str, response: ErrorResponse) -> Decub
     failed = f"cannot {verb} {target}"
     error: DecubeError
     if code in _NO_BUCKET:
-        error = Invalid(f"{failed}: there is no such bucket", reason="no_bucket")
+        hint = "create the bucket, or correct its name or the endpoint"
+        error = Invalid(f"{failed}: there is no such bucket", reason="no_bucket", hint=hint)
     elif code in _WRONG_REGION or status == "301":
         where = f"in the region {region}" if region else "not in the region of AWS_REGION"
         hint = f"set AWS_REGION={region}" if region else "set AWS_REGION to the bucket's region"
@@ -157,6 +163,10 @@ def _connection_failure_reason(text: str) -> str:
     if untrusted := _NOT_TRUSTED.search(text):
         return f"its certificate is not trusted ({untrusted[1]})"
     return "none came in time" if _TIMEOUT.search(text) else ""
+
+
+def _parse_code(text: str) -> str:
+    return "".join(match.groups(default="")) if (match := _CODE.search(text)) else ""
 
 
 def _parse_http_status(text: str) -> str:

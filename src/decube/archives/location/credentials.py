@@ -8,10 +8,13 @@ the provider selects it (docs/internals/design/0011-metadata-needs-permission.md
 from __future__ import annotations
 
 import configparser
+import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.archives.location.s3_endpoint import ENDPOINT_VARIABLES
 from decube.kit.errors import Invalid, Unauthenticated
+from decube.kit.presence import path_exists
 from decube.kit.text import read_text
 
 if TYPE_CHECKING:
@@ -19,6 +22,13 @@ if TYPE_CHECKING:
 
 METADATA_SETTING: Final = "snapshot.metadata_credentials"
 METADATA_VARIABLE: Final = "DECUBE_SNAPSHOT_METADATA_CREDENTIALS"
+
+ENDPOINTS: Final[Mapping[str, tuple[str, ...]]] = {
+    "s3": ENDPOINT_VARIABLES,
+    "gs": ("GOOGLE_BASE_URL",),
+    "az": ("AZURE_STORAGE_ENDPOINT", "AZURE_ENDPOINT"),
+}
+"""The variables that name another server than the provider's usual one."""
 
 _AWS_METADATA_DISABLED: Final = "AWS_EC2_METADATA_DISABLED"
 _TRUE: Final = ("1", "true", "on", "yes", "y", "t")
@@ -129,6 +139,14 @@ def credentials_example(scheme: str) -> str:
     return _PROVIDERS[scheme].example
 
 
+def endpoint_of(url: str, environment: Mapping[str, str]) -> str:
+    """Return the server or account that tells buckets of one name apart, without a password."""
+    scheme = url.partition("://")[0]
+    accounts = ("AZURE_STORAGE_ACCOUNT_NAME",) if scheme == "az" else ()
+    endpoint = next(filter(None, map(environment.get, (*ENDPOINTS.get(scheme, ()), *accounts))), "")
+    return re.sub(r"(?<=://).*@", "", endpoint).rstrip("/")
+
+
 def allows_metadata_credentials(environment: Mapping[str, str]) -> bool:
     """Read `snapshot.metadata_credentials` from the environment, for offline commands."""
     return environment.get(METADATA_VARIABLE, "").strip().lower() in _TRUE
@@ -163,6 +181,13 @@ def aws_keys_loader(
     return read
 
 
+def read_aws_addressing(environment: Mapping[str, str], profile: str) -> dict[str, str]:
+    """Return the region and the endpoint of a profile, as variables. Raises `Invalid`."""
+    credentials = _read_ini(_aws_credentials_file_path(environment)).get(profile, {})
+    section = {**_read_aws_config_section(environment, profile), **credentials}
+    return {f"AWS_{key.upper()}": section.get(key, "") for key in ("region", "endpoint_url")}
+
+
 def _allows_machine_role(
     scheme: str, environment: Mapping[str, str], *, metadata_allowed: bool
 ) -> bool:
@@ -186,7 +211,7 @@ def _has_credentials_file(scheme: str, environment: Mapping[str, str]) -> bool:
         return _read_aws_profile_keys(environment, reads_config=True) is not None
     home = environment.get("HOME", "")
     login = Path(home) / ".config" / "gcloud" / "application_default_credentials.json"
-    return scheme == "gs" and bool(home) and login.exists()
+    return scheme == "gs" and bool(home) and path_exists(login)
 
 
 def _aws_credentials_file_path(environment: Mapping[str, str]) -> Path:
@@ -208,23 +233,23 @@ def _read_aws_profile_keys(environment: Mapping[str, str], *, reads_config: bool
     sections = _read_ini(_aws_credentials_file_path(environment))
     keys = _aws_keys_of(sections.get(profile, {}))
     if keys is None and reads_config:
-        keys = _read_aws_config_keys(environment, profile)
+        keys = _aws_keys_of(_read_aws_config_section(environment, profile))
     if keys is None and not environment.get("AWS_PROFILE"):
         keys = _aws_keys_of(sections.get("default", {}))
     return keys
 
 
-def _read_aws_config_keys(environment: Mapping[str, str], profile: str) -> AwsKeys | None:
+def _read_aws_config_section(environment: Mapping[str, str], profile: str) -> Mapping[str, str]:
     try:
         sections = _read_ini(_aws_file(environment, "AWS_CONFIG_FILE", "config"))
     except Invalid:
-        return None  # It rarely has keys, and must not keep a role from being used.
+        return {}  # It rarely has keys, and must not keep a role from being used.
     for title, section in sections.items():
         kind, _, name = title.partition(" ")
         is_named = kind == "profile" and name.strip().strip("\"'") == profile
         if (is_named or title == profile == "default") and "role_arn" not in section:
-            return _aws_keys_of(section)
-    return None
+            return section
+    return {}
 
 
 def _read_ini(path: Path) -> Mapping[str, Mapping[str, str]]:

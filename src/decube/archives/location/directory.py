@@ -22,7 +22,7 @@ from contextlib import ExitStack, asynccontextmanager
 from datetime import UTC, datetime
 from itertools import takewhile
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, Final, TypeVar
+from typing import TYPE_CHECKING, BinaryIO, Final
 
 from decube.archives.location.protocol import StoredObject
 from decube.kit.errors import (
@@ -37,13 +37,13 @@ from decube.kit.errors import (
 )
 from decube.kit.files import sync_directory
 from decube.kit.ids import RandomIds
+from decube.kit.presence import directory_exists, path_exists
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 
     from decube.kit.ids import Ids
 
-Result = TypeVar("Result")
 
 PARTIAL: Final = ".partial-"
 SYNC_BYTES: Final = 8 << 20
@@ -196,7 +196,7 @@ class DirectoryLocation:
 
     def _create_folders(self, path: Path) -> list[Path]:
         """Create the missing directories above a file, and return them. Syncs nothing."""
-        missing = list(takewhile(lambda folder: not folder.exists(), path.parents))
+        missing = list(takewhile(lambda folder: not path_exists(folder), path.parents))
         if self._must_exist:
             missing = [folder for folder in missing if self._root in folder.parents]
         for folder in reversed(missing):
@@ -232,7 +232,9 @@ class DirectoryLocation:
             if syncing is not None:
                 await asyncio.gather(syncing, return_exceptions=True)
 
-    async def _run_in_thread(self, verb: str, key: str, act: Callable[[Path], Result]) -> Result:
+    async def _run_in_thread[Result](
+        self, verb: str, key: str, act: Callable[[Path], Result]
+    ) -> Result:
         """Run `act` on a path in a thread, which a cancellation waits for. Translates errors."""
         path = self._root / key
         task = asyncio.ensure_future(asyncio.to_thread(act, path))
@@ -302,7 +304,7 @@ def _sync_directory(folder: Path) -> None:
 
 def _list_subdirectories(path: Path) -> list[str]:
     try:
-        return [entry.name for entry in path.iterdir() if entry.is_dir()]
+        return [entry.name for entry in path.iterdir() if directory_exists(entry)]
     except FileNotFoundError:
         return []
 

@@ -8,7 +8,7 @@ reported as absent only if all living servers have said so.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol
 
 from decube.kit.errors import DecubeError, NotFound, Unavailable
 from decube.kit.tasks import cancel_and_wait
@@ -16,11 +16,9 @@ from decube.kit.tasks import cancel_and_wait
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 
-    from decube.archives.location.protocol import Location, StoredObject
+    from decube.archives.location.protocol import LocalFiles, Location, StoredObject
 
     Peers = Callable[[], Sequence["PeerDirectory"]]
-
-T = TypeVar("T")
 
 
 class PeerDirectory(Protocol):
@@ -102,7 +100,7 @@ class DistributedLocation:
         """Delete objects on all servers that respond; see `Location.delete`."""
         await self._ask_all(lambda source: source.delete(keys))
 
-    async def _ask_holder(self, ask: Callable[[Location | PeerDirectory], Awaitable[T]]) -> T:
+    async def _ask_holder[T](self, ask: Callable[[Location | PeerDirectory], Awaitable[T]]) -> T:
         """Return the response of the first server that has an object."""
         try:
             return await ask(self.local)
@@ -121,7 +119,7 @@ class DistributedLocation:
             await cancel_and_wait(*requests)
         raise failure
 
-    async def _ask_all(self, ask: Callable[[Location | PeerDirectory], Awaitable[T]]) -> list[T]:
+    async def _ask_all[T](self, ask: Callable[[Location | PeerDirectory], Awaitable[T]]) -> list[T]:
         """Return the responses of this server and of the reachable others."""
 
         async def ask_peer(peer: PeerDirectory) -> list[T]:
@@ -133,3 +131,8 @@ class DistributedLocation:
         own = await ask(self.local)
         others = await asyncio.gather(*map(ask_peer, self._peers()))
         return [own, *(response for responses in others for response in responses)]
+
+
+def local_files_of(location: Location) -> LocalFiles | None:
+    """Return the directory to which a location writes; None for a bucket."""
+    return location.local.files if isinstance(location, DistributedLocation) else location.files

@@ -11,7 +11,7 @@ import asyncio
 import math
 from contextlib import suppress
 from datetime import timedelta
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from decube.archives.location.distributed import DistributedLocation
 from decube.archives.location.protocol import PEER_UNREACHABLE
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
     from decube.archives.location.protocol import Location, StoredObject
     from decube.kit.clock import Clock
 
-T = TypeVar("T")
 
 LISTING_AGE_S_MAX: Final = 60.0
 _LISTING_S_MAX: Final = 50.0
@@ -48,6 +47,7 @@ class _Listing:
         self.request: asyncio.Future[None] | None = None
         self.is_settled = asyncio.Event()
         """Set when the request has ended, or is overdue."""
+        self.error = "it has not responded yet"
 
 
 class EarlierLocation:
@@ -94,9 +94,17 @@ class EarlierLocation:
             await wait_at_most(listing.is_settled.wait(), listing.wait_until_s - now_s)
         return listing.folders
 
+    async def require_listing(self, top: str) -> frozenset[str]:
+        """Like `folders`, but raises `Unavailable` after a failure."""
+        folders = await self.folders(top)
+        if error := self._listings[top].error:
+            raise Unavailable(f"cannot read the earlier location {self.name}: {error}")
+        return folders
+
     async def _renew(self, listing: _Listing, top: str) -> None:
         def settle(folders: Sequence[str], error: str) -> None:
-            listing.folders, self.list_error = frozenset(folders), error
+            listing.folders = frozenset(folders)
+            listing.error = self.list_error = error
             listing.is_settled.set()
 
         age_s_max, loop = LISTING_AGE_S_MAX, asyncio.get_running_loop()
@@ -220,7 +228,7 @@ class CombinedLocation:
             return ""
         return f"{holders[0].name}/{key.removeprefix(self._prefix)}"
 
-    async def _ask_holder(
+    async def _ask_holder[T](
         self, key: str, ask: Callable[[Location | PeerDirectory, str], Awaitable[T]]
     ) -> T:
         try:

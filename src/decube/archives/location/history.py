@@ -51,7 +51,7 @@ class LocationHistory:
         self.changed_at: datetime | None = None
         self._file = file
         self._errors: dict[str, str] = {}
-        self._earlier: list[EarlierLocation] = []
+        self.earlier: list[EarlierLocation] = []
         own = DirectoryLocation(file.parent.absolute())
         self._is_default = current == own.url
         recorded = self._read()
@@ -62,12 +62,12 @@ class LocationHistory:
         for url in self._urls[1:]:
             try:
                 if url != own.url:
-                    self._earlier.append(EarlierLocation(open_earlier(url), url, self.changed_at))
+                    self.earlier.append(EarlierLocation(open_earlier(url), url, self.changed_at))
             except DecubeError as error:
                 # A URL with a user may contain a password.
                 self._errors[url.rpartition("@")[2]] = error.message
         if not self._is_default:
-            self._earlier.append(EarlierLocation(own, own.url))
+            self.earlier.append(EarlierLocation(own, own.url))
 
     def record(self) -> None:
         """Save the current location. A failure is only logged: a server starts on a full disk."""
@@ -84,14 +84,14 @@ class LocationHistory:
     ) -> Location:
         """Return a location that also has the objects of the earlier ones, and of `peers`."""
         if self._is_default:
-            own = CombinedLocation(current, self._earlier) if self._earlier else current
+            own = CombinedLocation(current, self.earlier) if self.earlier else current
             return own if peers is None else DistributedLocation(own, peers)
-        return CombinedLocation(current, self._earlier, peers or tuple, prefix)
+        return CombinedLocation(current, self.earlier, peers or tuple, prefix)
 
     async def find_problems(self, top: str, resource: str) -> list[Problem]:
         """Return a problem for each earlier location in which `top` cannot be read or pruned."""
         errors = dict(self._errors)
-        for earlier in self._earlier:
+        for earlier in self.earlier:
             await earlier.folders(top)
             if error := earlier.list_error or earlier.delete_error:
                 errors[earlier.name] = error

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from decube.archives.location.protocol import Location
 
 PROBE_S_MAX: Final = 4.0
-_CONTENT: Final = b"Written by `decube doctor`, and safe to delete.\n"
+_CONTENT: Final = b"Written by DeCube to test this location, and safe to delete.\n"
 
 
 class Probe(NamedTuple):
@@ -29,6 +29,8 @@ class Probe(NamedTuple):
     setting: str
     location: Location
     top: str
+    timeout_s: float = 0.0
+    """By default `PROBE_S_MAX`."""
 
     async def write(self, probe_id: str, writer: int) -> list[LocationFault]:
         """Write the object of a server, and list it."""
@@ -49,21 +51,25 @@ class Probe(NamedTuple):
         except NotFound:
             return self._faults(
                 f"{self.location.url} lacks a file that server {name} has just written there",
-                "mount the same directory on all servers, and give them the same setting",
+                "mount the same directory on all servers, and give them the same location",
             )
 
     async def delete(self, probe_id: str, writers: Iterable[int]) -> list[LocationFault]:
         """Delete the objects of servers. A bucket may forbid that, and expire objects itself."""
-        keys = [self._key(probe_id, writer) for writer in writers]
-        faults = await self._attempt(self.location.delete(keys))
+        faults = await self.require_deletion(probe_id, writers)
         return faults if self.location.files is not None else []
+
+    async def require_deletion(self, probe_id: str, writers: Iterable[int]) -> list[LocationFault]:
+        """Like `delete`, but also a bucket must allow it."""
+        keys = dict.fromkeys(self._key(probe_id, writer) for writer in writers)
+        return await self._attempt(self.location.delete(list(keys)))
 
     def _key(self, probe_id: str, writer: int) -> str:
         return f"{self.top}/probe-{probe_id}/{writer}"
 
     async def _attempt(self, request: Awaitable[object]) -> list[LocationFault]:
         try:
-            async with asyncio.timeout(PROBE_S_MAX):
+            async with asyncio.timeout(self.timeout_s or PROBE_S_MAX):
                 await request
         except TimeoutError:
             return self._faults(f"{self.location.url} does not respond", "")
@@ -77,7 +83,7 @@ class Probe(NamedTuple):
         return []
 
     def _faults(self, message: str, next_step: str) -> list[LocationFault]:
-        next_step = next_step or f"check {self.setting} and the credentials of that server"
+        next_step = next_step or f"check {self.setting}, its credentials and the network"
         return [
             LocationFault(
                 server=self.server, setting=self.setting, message=message, next_step=next_step

@@ -7,6 +7,7 @@ credentials file, and the rule for the cloud's metadata service.
 
 from __future__ import annotations
 
+import os
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
@@ -15,7 +16,11 @@ from urllib.parse import urlsplit
 
 from decube.archives.location import bucket as limits
 from decube.archives.location.bucket import BucketLocation, BucketOpeners
-from decube.archives.location.credentials import aws_keys_loader, missing_credentials_error
+from decube.archives.location.credentials import (
+    ENDPOINTS,
+    aws_keys_loader,
+    missing_credentials_error,
+)
 from decube.archives.location.s3 import S3Location, S3Requests
 from decube.archives.location.s3_endpoint import ENDPOINT_VARIABLES, s3_endpoint
 from decube.kit.clock import SystemClock
@@ -30,11 +35,7 @@ if TYPE_CHECKING:
     from decube.archives.location.bucket import Bucket, RequestLimits
     from decube.archives.location.credentials import AwsKeys
 
-_OTHER_ENDPOINTS: Final = {
-    "gs": ("GOOGLE_BASE_URL",),
-    "az": ("AZURE_STORAGE_ENDPOINT", "AZURE_ENDPOINT"),
-}
-_ENDPOINTS: Final = (*ENDPOINT_VARIABLES, *_OTHER_ENDPOINTS["gs"], *_OTHER_ENDPOINTS["az"])
+_OPTION_PREFIXES: Final = {"gs": "GOOGLE_", "az": "AZURE_"}
 _OWN_PROXY_VARIABLES: Final = {
     "s3": "AWS_PROXY_URL",
     "gs": "GOOGLE_PROXY_URL",
@@ -79,6 +80,13 @@ def open_bucket(
     )
     if scheme == "s3":
         options |= _s3_options(bucket, environment, keys)
+    else:
+        # obstore reads only the variables of this process. Its options have the same names.
+        options |= {
+            name.lower(): value
+            for name, value in environment.items()
+            if name.startswith(_OPTION_PREFIXES[scheme]) and os.environ.get(name) != value
+        }
     client_options = _client_options(scheme, bucket, environment)
 
     def open_with(request_limits: RequestLimits) -> Bucket:
@@ -102,12 +110,12 @@ def open_bucket(
 def _client_options(scheme: str, bucket: str, environment: Mapping[str, str]) -> dict[str, object]:
     """Return the options of obstore's HTTP client that depend on the endpoint."""
     options: dict[str, object] = {}
-    if any(environment.get(name, "").startswith("http://") for name in _ENDPOINTS):
+    if any(environment.get(name, "").startswith("http://") for name in ENDPOINTS[scheme]):
         options["allow_http"] = True
     if scheme == "s3":
         url = s3_endpoint(bucket, environment).url
     else:
-        url = next(filter(None, map(environment.get, _OTHER_ENDPOINTS[scheme])), "")
+        url = next(filter(None, map(environment.get, ENDPOINTS[scheme])), "")
     with suppress(ValueError):  # obstore reports an invalid endpoint
         if is_exempt(url, environment) and not environment.get(_OWN_PROXY_VARIABLES[scheme]):
             options |= _bypass_options(urlsplit(url).hostname or "", environment)
@@ -133,12 +141,13 @@ def _s3_options(
     # Google's S3 interface and others cannot delete several objects by one request.
     options: dict[str, Any] = {"disable_bulk_delete": True}
     endpoint = s3_endpoint(bucket, environment)
-    if any(map(environment.get, ENDPOINT_VARIABLES)):
+    if any(environment.get(name) or os.environ.get(name) for name in ENDPOINT_VARIABLES):
         options["aws_endpoint_url_s3"] = endpoint.url
         options["virtual_hosted_style_request"] = endpoint.virtual_hosted
     if keys is not None:
         # `environment` can differ from this process's, which obstore reads.
         options["credential_provider"] = _s3_credential_provider(keys)
+    if keys is not None or environment.get("AWS_REGION") or environment.get("AWS_DEFAULT_REGION"):
         options["region"] = endpoint.region
     if metadata := environment.get("AWS_EC2_METADATA_SERVICE_ENDPOINT"):
         options["metadata_endpoint"] = environment.get("AWS_METADATA_ENDPOINT") or metadata

@@ -27,14 +27,12 @@ from decube.kit.http.messages import is_success
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-    from typing import TypeVar
     from xml.etree import ElementTree as ET
 
     from decube.archives.location.bucket import BucketOpeners
     from decube.archives.location.credentials import AwsKeys
     from decube.kit.http.outgoing import OutgoingResponse
 
-    Result = TypeVar("Result")
 
 REQUESTS_MAX: Final = 8
 UPLOAD: Final = ".upload-"
@@ -93,7 +91,7 @@ class S3Location(BucketLocation):
         full_prefix = f"{self._prefix}{prefix}/"
         try:
             return await self._send_in_slot(partial(self._requests.uploads, full_prefix))
-        except (S3ResponseError, OSError):
+        except S3ResponseError, OSError:
             return []  # not every server has this request, and not all keys may use it
 
     async def _abort_upload(self, key: str, upload_id: str) -> None:
@@ -104,7 +102,7 @@ class S3Location(BucketLocation):
         except (S3ResponseError, OSError) as error:
             _log.info("parts of an upload stay", location=self.url, key=key, error=str(error))
 
-    async def _send_with_retries(
+    async def _send_with_retries[Result](
         self, verb: str, prefix: str, call: Callable[[str], Awaitable[Result]]
     ) -> Result:
         """Send a request, and retry it after a 5xx or 429 response."""
@@ -128,7 +126,7 @@ class S3Location(BucketLocation):
         except TimeoutError as error:
             raise Unavailable(f"cannot {verb} {self.url}/{prefix}: it does not end") from error
 
-    async def _send_in_slot(self, request: Callable[[], Awaitable[Result]]) -> Result:
+    async def _send_in_slot[Result](self, request: Callable[[], Awaitable[Result]]) -> Result:
         async with self._slots:
             try:
                 return await request()

@@ -11,8 +11,10 @@ import msgspec
 from decube.backups import annotations as names
 from decube.backups.protocol import Hook, VolumeSource, relative_path
 from decube.backups.types import Volume
+from decube.backups.writers import claims_written_by, volumes_written_by
 from decube.kit.durations import parse_duration
 from decube.kit.errors import Invalid
+from decube.kube.databases.instances import database_of, is_primary
 from decube.kube.local_volumes import (
     VolumeDirectoryState,
     is_local_path_volume,
@@ -36,16 +38,22 @@ _SOURCES: Final = ("csi", "nfs", "hostPath", "local")
 
 @dataclass
 class BackupPlan:
-    """The work by node. `volumes` has all claims; those in `sources` are failed until saved."""
+    """The work by node. `volumes` has all claims; those in `sources` are failed until saved.
+
+    `unsupported` are the `errors` about kinds of volumes that no backup saves.
+    """
 
     volumes: dict[str, Volume] = field(default_factory=dict)
     sources: defaultdict[str, list[VolumeSource]] = field(default_factory=lambda: defaultdict(list))
     hooks: defaultdict[str, list[Hook]] = field(default_factory=lambda: defaultdict(list))
     errors: list[str] = field(default_factory=list)
+    unsupported: list[str] = field(default_factory=list)
 
 
 def needs_no_backup(claim: PersistentVolumeClaim) -> bool:
-    """Return whether a claim is excluded, or ends with its pod."""
+    """Return whether a claim is excluded, ends with its pod, or is a database's standby."""
+    if database_of(claim) and not is_primary(claim):
+        return True
     owners = claim["metadata"].get("ownerReferences") or ()
     is_ephemeral = any(
         owner["kind"] == "Pod" and name_of(claim).startswith(f"{owner['name']}-")
@@ -60,7 +68,7 @@ def claims_excluded_by(pods: Iterable[Pod]) -> set[str]:
     for pod in pods:
         listed = _words(annotations_of(pod).get(names.EXCLUDE_VOLUMES, ""))
         for volume, claim in _claims_of(pod).items():
-            if volume in listed:
+            if volume in listed or claim in listed:
                 excluded.add(claim)
             elif not is_terminal(pod):
                 needed.add(claim)
@@ -74,13 +82,15 @@ def plan_backup(
 ) -> BackupPlan:
     """Plan the backup of a namespace's claims. `volumes` are by name."""
     plan, directories, invalid = BackupPlan(), dict[str, str](), dict[str, str]()
-    excluded = claims_excluded_by(pods)
+    excluded, limits = claims_excluded_by(pods), list[tuple[set[str], float]]()
     for pod in pods:
         if is_terminal(pod) or not (node := pod["spec"].get("nodeName")):
             continue
-        plan.errors += _skipped_inline_volumes(pod)
+        plan.errors += (skipped := _skipped_inline_volumes(pod))
+        plan.unsupported += skipped
         try:
             hook, own_directories = _parse_annotations(pod)
+            limits += [(claims_written_by(pod), s) for s in _freeze_limits_s(annotations_of(pod))]
         except Invalid as error:
             plan.errors.append(f"pod {name_of(pod)}: {error.message}")
             invalid |= dict.fromkeys(_claims_of(pod).values(), name_of(pod))
@@ -98,18 +108,49 @@ def plan_backup(
         elif settled := _without_files_to_save(claim, volume):
             plan.volumes[name] = settled
         elif volume is not None:
-            node = node_name_of_local_volume(volume)
-            plan.sources[node].append(
-                VolumeSource(name, name_of(volume), directories.get(name, ""))
-            )
-            plan.volumes[name] = Volume(
-                name=name,
-                state="Failed",
-                message=f"node {node} has not saved it",
-                node=node,
-                storage_class=storage_class_of(claim),
-            )
+            limits_s = [limit_s for written, limit_s in limits if name in written]
+            _add_source(plan, claim, volume, directories.get(name, ""), limits_s)
+    _fail_databases_without_primary(plan, claims)
     return plan
+
+
+def _fail_databases_without_primary(
+    plan: BackupPlan, claims: Sequence[PersistentVolumeClaim]
+) -> None:
+    """Say so if all instances of a database count as standbys, which no backup saves."""
+    with_primary = {database_of(claim) for claim in claims if is_primary(claim)}
+    for claim in claims:
+        if database_of(claim) not in (*with_primary, ""):
+            name, message = name_of(claim), "its database has no primary at the moment"
+            plan.volumes[name] = Volume(name=name, state="Failed", message=message)
+
+
+def _add_source(
+    plan: BackupPlan,
+    claim: PersistentVolumeClaim,
+    volume: PersistentVolume,
+    directory: str,
+    limits_of_pods_s: list[float],
+) -> None:
+    name, node = name_of(claim), node_name_of_local_volume(volume)
+    try:
+        limit_s = min([*limits_of_pods_s, *_freeze_limits_s(annotations_of(claim))], default=0.0)
+    except Invalid as error:
+        plan.volumes[name] = Volume(name=name, state="Failed", message=error.message)
+        return
+    plan.sources[node].append(VolumeSource(name, name_of(volume), directory, freeze_s_max=limit_s))
+    plan.volumes[name] = Volume(
+        name=name,
+        state="Failed",
+        message=f"node {node} has not saved it",
+        node=node,
+        storage_class=storage_class_of(claim),
+    )
+
+
+def _freeze_limits_s(annotations: Mapping[str, str]) -> list[float]:
+    text = annotations.get(names.FREEZE_LIMIT)
+    return [] if text is None else [_duration_s(names.FREEZE_LIMIT, text)]
 
 
 def _without_files_to_save(
@@ -138,12 +179,7 @@ def _without_files_to_save(
 
 def _skipped_inline_volumes(pod: Pod) -> list[str]:
     excluded = _words(annotations_of(pod).get(names.EXCLUDE_VOLUMES, ""))
-    written = {
-        mount["name"]
-        for container in all_containers(pod["spec"])
-        for mount in container.get("volumeMounts", ())
-        if not mount.get("readOnly")
-    }
+    written = volumes_written_by(pod)
     return [
         f"pod {name_of(pod)}: its {kind} volume {volume['name']} is skipped: exclude it with "
         f"{names.EXCLUDE_VOLUMES}"
@@ -160,18 +196,17 @@ def _parse_annotations(pod: Pod) -> tuple[Hook, dict[str, str]]:
     values, claims = annotations_of(pod), _claims_of(pod)
     for name in filter(names.is_backup_annotation, values):
         if name not in names.OF_PODS:
-            raise Invalid(
-                f"{name} is no annotation of pods; see `decube manual application-backups`"
-            )
+            raise Invalid(f"{name} is no annotation of pods; see `decube manual backup-reference`")
     container = values.get(names.CONTAINER) or pod["spec"]["containers"][0]["name"]
     if container not in {entry["name"] for entry in all_containers(pod["spec"])}:
         raise Invalid(f"{names.CONTAINER}: it has no container {container[:100]}")
     directories = {}
     for word in _words(values.get(names.FROM, "")):
         volume, _, directory = word.partition("/")
-        if volume not in claims or not directory:
-            raise Invalid(f"{names.FROM} must be VOLUME/DIRECTORY, for a volume with a claim")
-        directories[claims[volume]] = relative_path(directory)
+        if (claim := claims.get(volume, volume)) not in claims.values() or not directory:
+            known = ", ".join(sorted(claims.values())) or "none"
+            raise Invalid(f"{names.FROM} must be VOLUME/DIRECTORY; its claims are: {known}")
+        directories[claim] = relative_path(directory)
     hook = Hook(
         pod=name_of(pod),
         pod_uid=uid_of(pod),
@@ -199,7 +234,7 @@ def _command(name: str, values: Mapping[str, str]) -> tuple[str, ...]:
 def _duration_s(name: str, text: str) -> float:
     try:
         seconds = parse_duration(text).seconds
-    except (Invalid, ValueError):
+    except Invalid, ValueError:
         seconds = 0
     if not 1 <= seconds <= _DURATION_S_MAX:
         raise Invalid(f"{name} must be a duration from 1s to 24h, such as 30m")

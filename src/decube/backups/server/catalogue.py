@@ -10,12 +10,13 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from msgspec.structs import replace
 
-from decube.backups.repositories import FOLDER
 from decube.backups.server.manifest import read_manifest
 from decube.backups.types import LABEL, Backup
 from decube.kit.errors import DecubeError, NotFound
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from decube.backups.server.context import BackupContext
 
 INCOMPLETE: Final = "the location has not been read completely: try again"
@@ -24,20 +25,28 @@ _FRESH_S: Final = 30.0
 
 
 class Catalogue:
-    """Any server may refresh the rows: it only reads the location."""
+    """Any server may refresh the rows: it only reads the location.
 
-    def __init__(self, context: BackupContext) -> None:
-        self._context = context
+    The backups that only the holders in `given_up` have become `Missing`.
+    """
+
+    def __init__(self, context: BackupContext, given_up: Collection[str] = ()) -> None:
+        self._context, self._given_up = context, given_up
         self._lock = asyncio.Lock()
         self._fresh_until_s: dict[str, float] = {}
+        self._servers: list[str] = []
         self._superseded: set[str] = set()
         """The manifests of repeated attempts, whose backup has another one."""
 
-    async def refresh(self, namespace: str = "") -> list[str]:
+    async def refresh(
+        self, namespace: str = "", *, time_s_max: float | None = _TIME_S_MAX
+    ) -> list[str]:
         """Refresh a namespace or all, for a limited time. Return why backups may lack a row."""
         warnings: list[str] = []
         try:
-            async with asyncio.timeout(_TIME_S_MAX), self._lock:
+            async with asyncio.timeout(time_s_max), self._lock:
+                if self._servers != (servers := self._holders()):
+                    self._servers, self._fresh_until_s = servers, {}
                 for name in [namespace] if namespace else await self._namespaces(warnings):
                     now_s, count = self._context.clock.monotonic_s(), len(warnings)
                     if now_s >= self._fresh_until_s.get(name, 0):
@@ -48,12 +57,15 @@ class Catalogue:
             warnings.append(INCOMPLETE)
         return list(dict.fromkeys(warnings))
 
+    def _holders(self) -> list[str]:
+        return [holder for holder in self._context.servers() if holder not in self._given_up]
+
     async def _namespaces(self, warnings: list[str]) -> list[str]:
         context = self._context
         names = {backup.namespace for backup in await context.records.backups()}
-        for server in context.servers():
+        for server in self._holders():
             try:
-                names.update(await context.files_of(server).list_folders(FOLDER))
+                names.update(await context.namespaces(server))
             except DecubeError as error:
                 warnings.append(error.message)
         return sorted(name for name in names if re.fullmatch(LABEL, name))
@@ -64,9 +76,9 @@ class Catalogue:
         # Before the listing, so that each finished row has its manifest in it.
         backups = await context.records.backups(namespace)
         is_complete = True
-        for server in reversed(context.servers()):
+        for server in reversed(self._holders()):
             try:
-                listed = await context.repository(namespace, "objects", server).list("snapshots")
+                listed = await context.manifests(namespace, server)
             except DecubeError as error:
                 warnings.append(error.message)
                 is_complete = False
@@ -88,7 +100,7 @@ class Catalogue:
         changes: dict[str, object] = {"phase": "Missing"}
         if server is not None:
             phase = "Partial" if backup.errors else "Succeeded"
-            changes = {"phase": phase, "server": server, "location": self._context.location.url}
+            changes = {"phase": phase, **self._context.fields_of(server)}
         if replace(backup, **changes) != backup:
             with suppress(NotFound):
                 await self._context.records.update(
@@ -100,11 +112,7 @@ class Catalogue:
         repository = context.repository(namespace, "objects", server)
         backup = (await read_manifest(context, repository, snapshot)).backup
         backup = replace(
-            backup,
-            namespace=namespace,
-            manifest=snapshot,
-            server=server,
-            location=context.location.url,
+            backup, namespace=namespace, manifest=snapshot, **context.fields_of(server)
         )
         if await context.records.create(backup):
             with suppress(NotFound):  # An earlier cluster's secret may not be supplied for long.

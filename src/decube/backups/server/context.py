@@ -8,30 +8,43 @@ import math
 from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass, field
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol, cast, get_args
 
 from decube.backups.protocol import Channel, RepositoryAccess
-from decube.backups.repositories import Content, repository_folder
+from decube.backups.repositories import FOLDER, Content, repository_folder
 from decube.backups.restic import Restic
 from decube.backups.server.repository import Repository, Secrets
 from decube.backups.server.sessions import Mode, Session
-from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
+from decube.client.kubernetes.own_api import connect
 from decube.kit.errors import DecubeError, Unavailable
 from decube.kit.ids import RandomIds
 from decube.kit.net.addresses import Address
 from decube.kit.tasks import delay_cancellation
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+    from collections.abc import (
+        AsyncIterator,
+        Awaitable,
+        Callable,
+        Collection,
+        Iterable,
+        Mapping,
+        Sequence,
+    )
+    from datetime import datetime
     from pathlib import Path
 
     from decube.archives.location.distributed import PeerDirectory
+    from decube.archives.location.earlier import EarlierLocation
     from decube.archives.location.protocol import Location
+    from decube.backups.agent_link import AgentLink
     from decube.backups.server.records import BackupRecords
+    from decube.client.kubernetes.client import KubernetesClient
     from decube.images.server.service import ImageService
     from decube.kit.clock import Clock
     from decube.kit.cron import CronSchedule
+    from decube.model.problems import Problem
 
 _DIAL_S_MAX: Final = 10.0
 """After a restart of the server or the agent, the agent connects within this time."""
@@ -39,20 +52,14 @@ _DIAL_INTERVAL_S: Final = 0.25
 _CLOSE_S_MAX: Final = 5.0
 
 
-class AgentLink(Protocol):
-    """A connection that an agent has opened on request."""
+class Ownership(Protocol):
+    """Tells this cluster's backups in a shared location from those of its original or a copy."""
 
-    async def read_response_headers(self) -> tuple[int, Any, bool]:
-        """Return the status of the agent's response first."""
+    async def claim(self, time: datetime) -> str:
+        """Return the writer of a new backup."""
 
-    async def read(self) -> bytes:
-        """Return the next bytes, b"" at the end."""
-
-    async def write(self, data: bytes) -> None:
-        """Send bytes."""
-
-    def close(self) -> None:
-        """Close it."""
+    async def own_writers(self, written: Iterable[tuple[str, datetime]]) -> set[str]:
+        """Return this cluster's writers, given the writers and times of the known backups."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -60,7 +67,8 @@ class BackupContext:
     """The dependencies of backups. `server` is set if the location is its own data directory.
 
     Each server then has repositories of its own, since one that is spread over several disks would
-    be lost with any of them. It reads those of its `peers`.
+    be lost with any of them. It reads those of its `peers`, which end with the copies on nodes. A
+    change of the location replaces the context, so an operation ends where it has begun.
     """
 
     records: BackupRecords
@@ -70,33 +78,87 @@ class BackupContext:
     peers: Callable[[], Sequence[PeerDirectory]]
     secrets: Callable[[], Secrets]
     is_leader: Callable[[], bool]
+    ownership: Ownership
+    on_backup: Callable[[], None]
+    has_defaults: Callable[[], bool]
     dial: Callable[[str], Awaitable[AgentLink | None]]
+    find_unprotected: Callable[[], Awaitable[Sequence[Problem]]]
+    find_running_action: Callable[[], Awaitable[str]]
+    started_at: datetime
     parse_cron: Callable[[str, str], CronSchedule]
     images: Callable[[], ImageService]
     kubeconfig: Path
     ca_pem: Callable[[], str]
     namespace_bytes_max: int
     directory: Path
+    location_name: str = ""
+    """The `Backup.location` of new backups, if it is more than the URL."""
+    own_disk: tuple[str, Location] | None = None
+    """The name and the data directory of this server, if that is no longer the location."""
+    earlier: Mapping[str, EarlierLocation] = field(default_factory=dict)
+    """The buckets and directories that the cluster has left, by their names."""
     _sessions: dict[bytes, Session] = field(default_factory=dict)
 
     def servers(self) -> list[str]:
-        """Return the servers that can have repositories; only "" for a shared location."""
-        return [self.server, *(peer.name for peer in self.peers() if self.server)]
+        """Return all that can hold repositories, the current one first; see `Backup.holder`.
 
-    def files_of(self, server: str) -> Location | PeerDirectory:
-        """Return the location of a server. Raises `Unavailable`."""
-        if server == self.server or not (server and self.server):
-            return self.location
+        "" is the current location, if that is shared.
+        """
+        own = self.own_disk[:1] if self.own_disk else ()
+        return [self.server, *own, *(peer.name for peer in self.peers()), *self.earlier]
+
+    def resolve(self, holder: str) -> str:
+        """Return a holder as `servers` names it. An unknown location may have been copied here."""
+        is_location = not holder or "/" in holder
+        return self.server if is_location and holder not in self.earlier else holder
+
+    def fields_of(self, holder: str) -> dict[str, Any]:
+        """Return the fields by which a backup names one of `servers`."""
+        if holder in self.earlier:
+            return {"server": "", "location": holder}
+        if holder and self.own_disk:
+            return {"server": holder, "location": self.own_disk[1].url}
+        return {"server": holder, "location": self.location_name or self.location.url}
+
+    def files_of(self, holder: str) -> Location | PeerDirectory:
+        """Return the files of a server or a location. Raises `Unavailable`."""
+        if location := self._writable(holder):
+            return location
         for peer in self.peers():
-            if peer.name == server:
+            if peer.name == holder:
                 return peer
-        raise Unavailable(f"the backup is on the disk of the server {server}, which is not running")
+        raise Unavailable(f"the backup is on the disk of the server {holder}, which is not running")
 
-    def repository(self, namespace: str, content: Content, server: str) -> Repository:
+    def _writable(self, holder: str) -> Location | None:
+        holder = self.resolve(holder)
+        if holder == self.server:
+            return self.location
+        if self.own_disk and holder == self.own_disk[0]:
+            return self.own_disk[1]
+        return cast("Location", self.earlier[holder].source) if holder in self.earlier else None
+
+    def repository(self, namespace: str, content: Content, holder: str) -> Repository:
         """Return a repository of a namespace. Raises `Unavailable`."""
-        files = self.files_of(server)
-        writable = self.location if files is self.location else None
-        return Repository(files, writable, repository_folder(namespace, content))
+        folder = repository_folder(namespace, content)
+        return Repository(self.files_of(holder), self._writable(holder), folder)
+
+    async def namespaces(self, holder: str) -> Collection[str]:
+        """List the folders of a holder. An earlier location that is down fails quickly."""
+        if holder in self.earlier:
+            await self.earlier[holder].require_listing(FOLDER)
+        return await self.files_of(holder).list_folders(FOLDER)
+
+    async def manifests(self, namespace: str, holder: str) -> dict[str, int]:
+        """List the manifests of a namespace's backups. It fails like `namespaces`."""
+        if holder in self.earlier:
+            await self.earlier[holder].require_listing(FOLDER)
+        return await self.repository(namespace, "objects", holder).list("snapshots")
+
+    def stalls_in(self, namespace: str) -> list[str]:
+        """Return why transfers from or to the repositories of a namespace do not advance."""
+        folders = {repository_folder(namespace, content) for content in get_args(Content)}
+        own = (s for s in self._sessions.values() if s.repository.folder in folders)
+        return [session.stall for session in own if session.stall]
 
     def find_session(self, token: str) -> Session | None:
         """Return the open session with a token."""
@@ -135,12 +197,13 @@ class BackupContext:
         options = ("--no-lock",) if mode == "read" else ("--retry-lock=1m",)
         async with self.open(repository, mode) as (session, access):
             restic = Restic(address, access, self.directory)
-            return await session.run(restic.run(*arguments, *options, content=content))
+            return await session.run(
+                restic.run(*arguments, *options, content=content, on_status=session.note_status)
+            )
 
-    def api(self, headers: Sequence[tuple[str, str]] = ()) -> closing[KubernetesClient]:
-        """Return a client of this server's API: an administrator's, unless it impersonates."""
-        config = load_client_config(self.kubeconfig)
-        return closing(KubernetesClient(config._replace(headers=tuple(headers))))
+    def api(self) -> closing[KubernetesClient]:
+        """Return an administrator's client of this server's API."""
+        return connect(self.kubeconfig)
 
     @asynccontextmanager
     async def connect(self, node: str) -> AsyncIterator[Channel]:

@@ -1,4 +1,4 @@
-"""Saves the cluster's images that a namespace's objects name, and pushes them again.
+"""Saves the cluster's images that a namespace needs, and pushes them again.
 
 The layers are one snapshot in the repository `volumes`, and the rest is in the manifest. A restore
 is an ordinary push by its user, so permissions, quotas and the check of each digest apply. An
@@ -18,7 +18,7 @@ import msgspec
 
 from decube.access.permissions import GROUP
 from decube.backups.server.manifest import SavedImage, SavedImages
-from decube.backups.server.restore_objects import is_allowed
+from decube.client.kubernetes.permissions import is_allowed
 from decube.images.push import ImageSource, push_source
 from decube.images.references import find_references, move_references
 from decube.images.server.directory import digest_of
@@ -27,7 +27,7 @@ from decube.images.server.service import Namespace
 from decube.kit.errors import DecubeError, Denied, NotFound, Unavailable, system_reason
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Sequence
+    from collections.abc import AsyncIterator, Iterable, Sequence
 
     from decube.backups.server.context import BackupContext
     from decube.backups.types import Backup
@@ -46,7 +46,10 @@ async def save_images(
     """Return the saved images of a backup's objects, and why others are not saved."""
     namespace = Namespace(backup.namespace, backup.namespace_uid)
     images, errors, checked = list[SavedImage](), list[str](), set[str]()
-    for digest, user in _find_users(backup.namespace, items).items():
+    required = _find_users(backup.namespace, items)
+    present = await _find_present(context.images(), namespace)
+    users = await _find_other_users(context.images(), namespace, present) | required
+    for digest, user in users.items():
         try:
             images.append(await _read_image(context.images(), namespace, digest, checked))
         except NotFound:
@@ -54,10 +57,14 @@ async def save_images(
             errors.append(f"the image {digest} of {user} is missing: {remedy}")
         except DecubeError as error:
             errors.append(f"the image {digest} of {user}: {error.message}")
-    if not images:
+    spare = []
+    for digest in sorted(newest_of_each_name(present) - users.keys()):
+        with suppress(DecubeError):  # Nothing needs it, and its damage is a problem of its own.
+            spare.append(await _read_image(context.images(), namespace, digest, checked))
+    if not (saved := [*images, *spare]):
         return SavedImages(), errors
-    folder = context.images().directory.path(namespace.uid, images[0].digest).parent.resolve()
-    files = sorted({_file_of(str(folder), layer) for image in images for layer in image.layers})
+    folder = context.images().directory.path(namespace.uid, saved[0].digest).parent.resolve()
+    files = sorted({_file_of(str(folder), layer) for image in saved for layer in image.layers})
     try:
         summary = await context.restic(
             context.repository(backup.namespace, "volumes", context.server),
@@ -68,11 +75,39 @@ async def save_images(
     except DecubeError as error:
         return SavedImages(), [*errors, f"the images are not saved: {error.message}"]
     snapshot = msgspec.json.decode(summary)["snapshot_id"]
-    return SavedImages(snapshot, str(folder), tuple(images)), errors
+    return SavedImages(snapshot, str(folder), tuple(images), tuple(spare)), errors
+
+
+def newest_of_each_name(records: Iterable[ImageRecord]) -> set[str]:
+    """Return the digests of the images that may be deployed before the next backup."""
+    in_order = sorted(records, key=lambda record: record.pushed_at)
+    return set({record.name: record.digest for record in in_order}.values())
+
+
+async def _find_present(service: ImageService, namespace: Namespace) -> list[ImageRecord]:
+    """Return the images of which a server has a copy.
+
+    A lost one is a problem of its own. No backup could ever be complete again if it counted.
+    """
+    rows = await service.records.all(namespace.uid)
+    if not (records := [row.record for row in rows if not row.record.is_removed]):
+        return []
+    copies = await service.copies.count(records)
+    return [record for record, count in zip(records, copies, strict=True) if count]
+
+
+async def _find_other_users(
+    service: ImageService, namespace: Namespace, records: Sequence[ImageRecord]
+) -> dict[str, str]:
+    """Return the user of each image that is not collected, such as a job or Helm's history."""
+    if not records:
+        return {}
+    users = await service.find_users(namespace.name)
+    return {record.digest: user for record in records if (user := users.of(record.digest))}
 
 
 def _find_users(namespace: str, items: Sequence[Object]) -> dict[str, str]:
-    """Return an object that names it for each digest, by the rule that keeps an image in use."""
+    """Return an object that has its plain reference for each digest."""
     return {
         digest: f"{obj['kind'].lower()} {obj['metadata']['name']}"
         for obj in items
@@ -159,8 +194,9 @@ class ImageRestorer:
     @asynccontextmanager
     async def _open_layer(self, image: SavedImage, digest: str) -> AsyncIterator[IO[bytes]]:
         context, backup, saved = self._context, self._backup, self._saved
-        context.images().directory.require_room(image.layers[digest])
-        repository = context.repository(backup.namespace, "volumes", backup.server)
+        # The layer is unpacked on this disk, and then pushed to it.
+        await context.images().directory.ensure_room(2 * image.layers[digest])
+        repository = context.repository(backup.namespace, "volumes", backup.holder)
         try:
             (temporary := context.directory / "tmp").mkdir(mode=0o700, parents=True, exist_ok=True)
             with tempfile.TemporaryDirectory(dir=temporary) as directory:

@@ -1,8 +1,8 @@
 """Writes the key files and the configuration of a restic repository, and reads key files.
 
-`restic init` tunes scrypt to take half a second, for passwords that people choose. Each run of
-restic would pay that, partly while a database is paused. Our passwords have 256 bits and need no
-stretching, but restic has no option for that. The format is in restic's `doc/design.rst`.
+`restic init` tunes scrypt for passwords that people choose. Each run of restic would pay that,
+partly while a database is paused. Passwords from a generated secret need no stretching, but restic
+has no option for that. The format is in restic's `doc/design.rst`, and design note 0106 reviews it.
 """
 
 from __future__ import annotations

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import defaultdict
 from contextlib import suppress
 from datetime import timedelta
@@ -13,8 +14,10 @@ from msgspec.structs import replace
 from decube.archives.location.directory import PARTIAL
 from decube.backups.restic import ResticFailed
 from decube.backups.server.manifest import read_manifest
-from decube.backups.types import Backup, Verification
-from decube.kit.errors import Corrupt, NotFound
+from decube.backups.server.sessions import TransferFailed
+from decube.backups.types import Backup, Verification, is_copy
+from decube.kit.disk_reserve import spare_bytes
+from decube.kit.errors import Corrupt, Denied, NotFound
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
@@ -25,6 +28,8 @@ if TYPE_CHECKING:
 
 _CONTENTS: Final[tuple[Content, ...]] = ("objects", "volumes")
 """In the order of deletion: no manifest may name a snapshot that is gone."""
+_DAMAGE_EXIT_CODES: Final = (1, 10)
+"""restic has found errors, or no `config`. A lock, a signal and a crash have other codes."""
 _ABANDONED: Final = timedelta(days=1)
 
 
@@ -37,7 +42,7 @@ async def verify(context: BackupContext, verification: Verification) -> Verifica
     damage = ""
     try:
         await _check(context, backup, request.percent)
-    except (ResticFailed, Corrupt, NotFound) as error:
+    except Corrupt as error:  # Any other error says nothing about the data.
         damage = error.message
     if damage or request.percent == 100 or not backup.damage:  # noqa: PLR2004 - all
         now = context.clock.now()
@@ -47,8 +52,10 @@ async def verify(context: BackupContext, verification: Verification) -> Verifica
 
 
 async def _check(context: BackupContext, backup: Backup, percent: int) -> None:
-    objects, volumes = (context.repository(backup.namespace, c, backup.server) for c in _CONTENTS)
-    await context.restic(objects, "read", "check", "--read-data")
+    objects, volumes = (context.repository(backup.namespace, c, backup.holder) for c in _CONTENTS)
+    await _check_repository(context, objects, "--read-data")
+    if backup.manifest not in await objects.list("snapshots"):
+        raise Corrupt("the location lacks the snapshot of the objects")
     manifest = await read_manifest(context, objects, backup.manifest)
     saved = [volume for volume in manifest.backup.volumes if volume.state == "Saved"]
     stored = await volumes.list("snapshots")
@@ -60,7 +67,20 @@ async def _check(context: BackupContext, backup: Backup, percent: int) -> None:
         raise Corrupt("the location lacks the snapshot of the images")
     if saved or images:
         options = (f"--read-data-subset={percent}%",) if percent else ()
-        await context.restic(volumes, "read", "check", *options)
+        await _check_repository(context, volumes, *options)
+
+
+async def _check_repository(context: BackupContext, repository: Repository, *options: str) -> None:
+    """Raise `Corrupt` only if restic objects to what it has got in transfers that all worked."""
+    try:
+        try:
+            await context.restic(repository, "read", "check", *options)
+        except TransferFailed:  # One outage must not hide damage.
+            await context.restic(repository, "read", "check", *options)
+    except ResticFailed as error:
+        if error.exit_code in _DAMAGE_EXIT_CODES:
+            raise Corrupt(error.message) from error
+        raise
 
 
 async def remove_own_locks(context: BackupContext, namespace: str) -> None:
@@ -75,7 +95,7 @@ async def delete_backups(context: BackupContext, backups: Sequence[Backup]) -> N
     """Delete backups of one namespace with their data, and last their rows."""
     by_server: defaultdict[str, list[Backup]] = defaultdict(list)
     for backup in backups:
-        by_server[backup.server if context.server else ""].append(backup)
+        by_server[context.resolve(backup.holder)].append(backup)
     for server, group in by_server.items():
         # If a stopped server returns, its backups are listed again, and expire again.
         for content in _CONTENTS if server in context.servers() else ():
@@ -83,8 +103,19 @@ async def delete_backups(context: BackupContext, backups: Sequence[Backup]) -> N
             with suppress(NotFound):
                 await _forget(context, repository, {backup.id for backup in group})
                 await _prune(context, repository)
-        for backup in group:
-            await context.records.delete(backup)
+    await _delete_in_copies(context, backups)
+    for backup in backups:
+        await context.records.delete(backup)
+
+
+async def _delete_in_copies(context: BackupContext, backups: Sequence[Backup]) -> None:
+    """Delete the snapshots of backups in all copies. Their data follows the server's prune."""
+    for name in filter(is_copy, context.servers() if backups else ()):
+        for content in _CONTENTS:
+            repository = context.repository(backups[0].namespace, content, name)
+            with suppress(NotFound, Denied):  # It may be of another cluster.
+                await _forget(context, repository, {backup.id for backup in backups})
+                await _prune(context, repository)
 
 
 async def _forget(context: BackupContext, repository: Repository, tags: Collection[str]) -> None:
@@ -109,4 +140,8 @@ async def _prune(context: BackupContext, repository: Repository) -> None:
     )
     if await repository.list("locks"):  # another cluster's, or plain restic's
         await context.restic(repository, "maintain", "unlock")
-    await context.restic(repository, "maintain", "prune")
+    limits = []
+    if (directory := repository.writable.files) is not None:  # It writes packs before it deletes.
+        room_bytes = await asyncio.to_thread(spare_bytes, directory.path(repository.folder))
+        limits = [f"--max-repack-size={max(room_bytes, 0)}"]
+    await context.restic(repository, "maintain", "prune", *limits)

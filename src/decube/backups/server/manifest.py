@@ -27,11 +27,15 @@ class SavedImage(msgspec.Struct, frozen=True):
 
 
 class SavedImages(msgspec.Struct, frozen=True):
-    """Images whose layers are in `folder` of a `snapshot` in the repository `volumes`."""
+    """Images whose layers are in `folder` of a `snapshot` in the repository `volumes`.
+
+    Nothing used the `spare` ones yet. Only a recovery, whose objects can be newer, pushes them.
+    """
 
     snapshot: str = ""
     folder: str = ""
     images: tuple[SavedImage, ...] = ()
+    spare: tuple[SavedImage, ...] = ()
 
 
 class Manifest(msgspec.Struct, frozen=True):
@@ -75,11 +79,10 @@ async def find_finished(context: BackupContext, backup: Backup) -> Backup | None
     for server in context.servers():
         with suppress(DecubeError):  # A damaged old manifest must not prevent new backups.
             repository = context.repository(backup.namespace, "objects", server)
-            if (await repository.list("snapshots")).keys() <= known:
+            if (await context.manifests(backup.namespace, server)).keys() <= known:
                 continue
             listed = await context.restic(repository, "read", "snapshots", f"--tag={backup.id}")
             for snapshot in msgspec.json.decode(listed):
                 found = (await read_manifest(context, repository, snapshot["id"])).backup
-                location = context.location.url
-                return replace(found, manifest=snapshot["id"], server=server, location=location)
+                return replace(found, manifest=snapshot["id"], **context.fields_of(server))
     return None

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 from decube.backups import annotations as names
 from decube.backups.server.backup_plan import claims_excluded_by, needs_no_backup
 from decube.backups.server.schedules import schedule_of
+from decube.kit.text import join_abbreviated
 from decube.kube.local_volumes import is_local_path_volume
 from decube.kube.metadata import annotations_of, is_terminating, name_of, namespace_of, uid_of
 from decube.model.problems import Problem
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     from decube.kit.cron import CronSchedule
     from decube.kube.api import Namespace, PersistentVolume, PersistentVolumeClaim, Pod
 
+_NAMES_MAX: Final = 3
 _AGE_MAX: Final = timedelta(hours=26)
 """Without a schedule. It suits a daily `decube backups create`."""
 _GRACE: Final = timedelta(hours=6)
@@ -64,15 +66,18 @@ def find_problems(state: ClusterState) -> list[Problem]:
         elif annotations_of(namespace).get(names.EXCLUDE) != "true":
             schedule = schedule_of(namespace, state.schedules)
             problems += filter(None, (_overdue(state, c, own, schedule) for c in claims[name]))
+            problems += _unsupported(own)
     return problems
 
 
 def _failure(backups: Sequence[Backup]) -> Problem | None:
     failed = []
     for backup in backups:
-        if backup.phase == "Succeeded":
+        is_as_expected = backup.schedule and backup.is_restorable and not backup.has_failed
+        if backup.phase == "Succeeded" or is_as_expected:
             break
-        if backup.phase in ("Failed", "Partial"):
+        is_unwanted = backup.cancelled_by and not backup.schedule
+        if backup.phase in ("Failed", "Partial") and not is_unwanted:
             failed.append(backup)
     if not failed:
         return None
@@ -81,6 +86,16 @@ def _failure(backups: Sequence[Backup]) -> Problem | None:
     message = f"the last backup {result}: {next(iter(last.errors), 'unknown')}"
     step = f"`decube backups show {last.id} -n {last.namespace}`; then `decube backups create`"
     return _problem(failed[-1], "error", "BackupFailed", message, step)
+
+
+def _unsupported(backups: Sequence[Backup]) -> Iterator[Problem]:
+    """Yield one lasting warning for the volumes that each backup of a schedule leaves out."""
+    last = next((backup for backup in backups if backup.is_restorable), None)
+    # Add-ons mount the sockets and logs of their nodes, which are no data.
+    if last is not None and last.unsupported and last.namespace != "kube-system":
+        message = f"backups leave out {join_abbreviated(last.unsupported, _NAMES_MAX)}"
+        step = "back it up with the tools of its storage, and exclude it"
+        yield _problem(last, "warning", "VolumeNotBackedUp", message, step)
 
 
 def _repository_problems(backups: Sequence[Backup]) -> Iterator[Problem]:

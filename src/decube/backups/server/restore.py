@@ -1,26 +1,46 @@
-"""Runs a restore: the namespace, then its volumes and images, and only then the other objects.
+"""Runs a restore: the namespace and its access, its volumes and images, and only then the rest.
 
-Each step looks at what exists, so the next leader can repeat an attempt.
+Each step looks at what exists, so the next leader can repeat an attempt. `restoring/` has the rules
+for what is written.
 """
 
 from __future__ import annotations
 
+import dataclasses
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
-from urllib.parse import quote
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from decube.applications.projects.trust import TrustedRevisions
 from decube.backups.server.images import ImageRestorer
 from decube.backups.server.manifest import SavedImages, read_manifest
-from decube.backups.server.restore_objects import ObjectWriter, in_namespace, is_allowed
 from decube.backups.server.restore_volumes import VolumeRestorer
+from decube.backups.server.restoring.access import LIMITS, find_return, is_guard
+from decube.backups.server.restoring.copies import in_namespace, judge_copy
+from decube.backups.server.restoring.last_guards import read_last_guards
+from decube.backups.server.restoring.objects import ObjectWriter, split_owners
+from decube.backups.server.restoring.plan import (
+    RestorePlan,
+    Write,
+    plan_restore,
+    reference_of,
+    select_objects,
+)
+from decube.backups.server.restoring.target import (
+    Target,
+    read_target,
+    resolve_kinds,
+    wait_for_stopping_pods,
+)
 from decube.backups.types import Backup, Restore, Volume
+from decube.client.kubernetes.own_api import connect_as
+from decube.client.kubernetes.permissions import is_allowed
 from decube.images.references import REGISTRY
 from decube.kit.errors import Conflict, Denied, NotFound
 from decube.kube.kinds import NAMESPACES
 from decube.kube.metadata import uid_of
-from decube.transfer.items import CLAIM
+from decube.object_transfer.items import CLAIM, Item
 
 if TYPE_CHECKING:
     from decube.backups.server.context import BackupContext
@@ -28,13 +48,6 @@ if TYPE_CHECKING:
     from decube.backups.server.nodes import ProgressByClaim
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.resource import Object
-
-_ROUTES: Final = ("Ingress", "HTTPRoute", "IngressRoute")
-_FOR_ONE_NAMESPACE: Final = (
-    *("ClusterRoleBinding", "PersistentVolume", "APIService"),
-    *("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"),
-)
-"""Cluster-scoped objects that name the original namespace."""
 
 
 async def run_restore(
@@ -45,17 +58,25 @@ async def run_restore(
     backup = await context.records.get(source, request.backup)
     if not isinstance(backup, Backup) or not backup.is_restorable:
         raise NotFound(f"the backup {request.backup} is gone")
-    with context.api() as admin, context.api(_impersonation(restore)) as user:
+    as_user = connect_as(context.kubeconfig, restore.user, restore.groups, restore.extra)
+    with context.api() as admin, as_user as user:
         await _require_access_to_volumes(user, restore)
-        repository = context.repository(source, "objects", backup.server)
+        repository = context.repository(source, "objects", backup.holder)
         manifest = await read_manifest(context, repository, backup.manifest)
-        items, notes = await _select_objects(admin, restore, manifest)
-        claims = {obj["metadata"]["name"]: obj for obj in items if obj["kind"] == CLAIM}
+        everything, errors = await _read_items(admin, restore, manifest)
+        everything, owners = split_owners(everything)
+        items = select_objects(everything, restore)
+        target = await _read_target(context, admin, restore, backup, items)
+        # An earlier attempt has changed the target.
+        returning = restore.returning or find_return(items, target, backup.namespace_uid)
+        restore = await context.records.update(restore, returning=returning)
+        plan = plan_restore(items, target, restore, returning, backup.created_at)
+        claims = {item.name: item.obj for item in items if item.type == CLAIM}
         volumes = VolumeRestorer(context, restore, admin, user)
         saved = _saved_volumes(backup, restore, claims)
-        await volumes.plan(saved)
-        writer = ObjectWriter(admin, user, source, overwrite=request.overwrite)
-        await _write_cluster_scoped(writer, restore.target, items)
+        await volumes.plan(saved, claims)
+        writer = ObjectWriter(admin, user, source, plan)
+        remaining = await _write_surroundings(writer, plan)
         target_uid = uid_of(await admin.get(NAMESPACES, "", restore.target))
         await _resume_schedule(context, backup, restore.target, target_uid)
         await volumes.run(backup, claims, progress)
@@ -64,36 +85,113 @@ async def run_restore(
         await _link_volumes(context, restore, target_uid, results)
         saved_images = None if request.volume else manifest.images
         images = ImageRestorer(context, backup, saved_images or SavedImages(), restore.target)
-        image_errors = await images.run(user, target_uid)
+        errors += await images.run(user, target_uid)
         names = {volume.name for volume in saved}
-        for obj in () if request.volume else items:
-            is_restored = obj["kind"] == CLAIM and obj["metadata"]["name"] in names
-            if "namespace" in obj["metadata"] and not is_restored:
-                await writer.write(images.with_new_references(obj))
-    errors = [f"volume {kept.name}: {kept.message}" for kept in results if kept.state == "Kept"]
-    errors += [] if request.volume else [f"the backup lacks: {gap}" for gap in backup.errors]
-    errors += image_errors + writer.errors
+        trusted = TrustedRevisions(context.records.store, context.kubeconfig)
+        original = await _find_original(admin, backup)
+        for write in () if request.volume else remaining:
+            if write.item.type != CLAIM or write.item.name not in names:
+                item = write.item.with_object(images.with_new_references(write.item.obj))
+                await trusted.add_restored(write.item.obj, item.obj, original)
+                await writer.write(write._replace(item=item))
+        await writer.link_owners(everything, owners, items, target.existing)
+    if manifest.images is None and f"{REGISTRY}/" in str(items):
+        plan.notes.append(f"this backup has no images: push those of {REGISTRY} that are missing")
+    restore = replace(restore, volumes=results, target_uid=target_uid, errors=tuple(errors))
+    return _finished(restore, backup, plan, writer)
+
+
+async def _find_original(admin: KubernetesClient, backup: Backup) -> str | None:
+    """Return the name of a backup's namespace, unless that is gone or has been created anew."""
+    with suppress(NotFound):
+        if uid_of(await admin.get(NAMESPACES, "", backup.namespace)) == backup.namespace_uid:
+            return backup.namespace
+    return None
+
+
+def _finished(restore: Restore, backup: Backup, plan: RestorePlan, writer: ObjectWriter) -> Restore:
+    request = restore.request
+    errors = [f"volume {v.name}: {v.message}" for v in restore.volumes if v.state == "Kept"]
+    if not (request.volume or request.objects):
+        errors += [f"the backup lacks: {gap}" for gap in backup.errors]
+    elif request.objects and not (request.overwrite or request.start):
+        errors += [f"{reference_of(item)} exists: use --overwrite" for item in writer.differing]
+    errors += [*restore.errors, *writer.errors]
     return replace(
         restore,
         phase="Partial" if errors else "Succeeded",
         errors=tuple(errors),
-        notes=(*restore.notes, *notes),
-        volumes=results,
+        notes=(*restore.notes, *plan.describe(restore)),
+        held_back=tuple(plan.held_back),
+        waiting=tuple(plan.waiting),
         created=writer.counts["created"],
         replaced=writer.counts["replaced"],
         kept=writer.counts["kept"],
     )
 
 
-async def _write_cluster_scoped(writer: ObjectWriter, target: str, items: list[Object]) -> None:
-    """Write the namespace first. A backup of `default` lacks it, as each cluster has that."""
-    blank = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": target}}
-    await writer.write(next((obj for obj in items if obj["kind"] == "Namespace"), blank))
+async def _read_items(
+    admin: KubernetesClient, restore: Restore, manifest: Manifest
+) -> tuple[list[Item], list[str]]:
+    """Return the objects in the target's namespace, and errors for those that it cannot have."""
+    objects, request = manifest.items, restore.request
+    if not any(obj["kind"] == "Namespace" for obj in objects):  # Each cluster has `default`.
+        blank = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": restore.namespace}}
+        objects = [blank, *objects]
+    items, errors = await resolve_kinds(admin, objects)
+    if restore.is_copy:
+        items = [in_namespace(item, restore.namespace, restore.target) for item in items]
+    return items, [] if request.volume or request.objects else errors
+
+
+async def _read_target(
+    context: BackupContext,
+    admin: KubernetesClient,
+    restore: Restore,
+    backup: Backup,
+    items: list[Item],
+) -> Target:
+    request = restore.request
+    if request.overwrite and not (request.paths or request.objects):
+        await wait_for_stopping_pods(admin, context.clock, restore.target)
+    written = [item for item in items if item.type != CLAIM or not request.to_volume]
+    target = await read_target(admin, context.clock, restore.target, written, backup.created_at)
+    if target.namespace is not None or restore.is_copy:
+        return target
+    last, _ = await resolve_kinds(admin, await read_last_guards(context.records.store, backup))
+    return dataclasses.replace(target, last={item.key: item for item in last})
+
+
+async def _write_surroundings(writer: ObjectWriter, plan: RestorePlan) -> list[Write]:
+    """Write the namespace, the cluster-scoped objects and the access. Return the other writes.
+
+    Access is written while the plan is fresh, and before volumes can fail: the next restore would
+    take what is missing for revoked. New limits come late, as they may be below what was saved.
+    """
+    writes = sorted(plan.writes, key=lambda write: write.item.type != "Namespace")
+    remaining = []
+    for write in writes:
+        item = write.item
+        is_late_limit = item.type in LIMITS and not write.replaces
+        is_access = item.type == "ServiceAccount" or (is_guard(item) and not is_late_limit)
+        if item.type == "Namespace":
+            await _write_namespace(writer, plan, write)
+        elif is_access or not item.namespace:
+            await writer.write(write)
+        else:
+            remaining.append(write)
+    return remaining
+
+
+async def _write_namespace(writer: ObjectWriter, plan: RestorePlan, write: Write) -> None:
+    await writer.write(write)
+    without_hosts, has_hosts = judge_copy(write.item)
+    if writer.errors and has_hosts and without_hosts:  # Another team may have got them since.
+        cause = writer.errors.pop()
+        await writer.write(write._replace(item=without_hosts))
+        plan.held_back[reference_of(write.item)] = f"it lacks its hosts: {cause}"
     if writer.errors:
         raise Conflict(writer.errors[0])
-    for obj in items:
-        if "namespace" not in obj["metadata"] and obj["kind"] != "Namespace":
-            await writer.write(obj)
 
 
 async def _resume_schedule(context: BackupContext, backup: Backup, target: str, uid: str) -> None:
@@ -126,14 +224,6 @@ async def _link_volumes(
                 await context.records.update(backup, lambda _: True, volumes=volumes)
 
 
-def _impersonation(restore: Restore) -> list[tuple[str, str]]:
-    headers = [("impersonate-user", restore.user)]
-    headers += [("impersonate-group", group) for group in restore.groups]
-    for key, values in restore.extra:
-        headers += [(f"impersonate-extra-{quote(key, safe='')}", value) for value in values]
-    return headers
-
-
 async def _require_access_to_volumes(user: KubernetesClient, restore: Restore) -> None:
     """Whoever may create pods can read and write all volumes of the namespace already."""
     for namespace in dict.fromkeys((restore.namespace, restore.target)):
@@ -151,27 +241,3 @@ def _saved_volumes(backup: Backup, restore: Restore, claims: dict[str, Object]) 
     if restore.request.volume and not present:
         raise NotFound(f"the claim {restore.request.volume} was deleted during this backup")
     return present
-
-
-async def _select_objects(
-    admin: KubernetesClient, restore: Restore, manifest: Manifest
-) -> tuple[list[Object], list[str]]:
-    """Return the objects for the target namespace, and what the user must know about them."""
-    source, target, notes = restore.namespace, restore.target, []
-    items = manifest.items
-    if restore.request.volume:
-        items = [obj for obj in items if obj["kind"] in ("Namespace", CLAIM)]
-    left_out: tuple[str, ...] = ()
-    if source != target:
-        left_out = _FOR_ONE_NAMESPACE
-        with suppress(NotFound):
-            await admin.get(NAMESPACES, "", source)
-            left_out = (*_FOR_ONE_NAMESPACE, *_ROUTES)
-    for obj in items:
-        if obj["kind"] in left_out:
-            subject = f"{obj['kind'].lower()} {obj['metadata']['name']}"
-            notes.append(f"{subject} is left out: it belongs to the original namespace")
-    if manifest.images is None and f"{REGISTRY}/" in str(items):
-        notes.append(f"this backup has no images: push those of {REGISTRY} that are missing")
-    selected = [obj for obj in items if obj["kind"] not in left_out]
-    return [in_namespace(obj, source, target) for obj in selected], notes

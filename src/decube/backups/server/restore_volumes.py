@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 from collections import Counter, defaultdict
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -17,12 +17,17 @@ from decube.backups import annotations as names
 from decube.backups.protocol import RestoreTask, VolumeTarget, relative_path
 from decube.backups.server.nodes import ProgressByClaim, run_on_nodes
 from decube.kit.errors import AlreadyExists, Conflict, Invalid, NotFound
+from decube.kit.text import join_abbreviated
+from decube.kube.databases.instances import database_of, is_instance, primary_claim
+from decube.kube.databases.replicated import CLUSTER_SUFFIX
+from decube.kube.deleted_volumes.deletions import new_claim_deletion
 from decube.kube.kinds import (
     NAMESPACES,
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
     PERSISTENT_VOLUMES,
     PODS,
+    RESOURCE_QUOTAS,
     STORAGE_CLASSES,
 )
 from decube.kube.local_volumes import (
@@ -35,7 +40,9 @@ from decube.kube.local_volumes import (
 )
 from decube.kube.metadata import annotations_of, is_terminating, name_of, uid_of
 from decube.kube.nodes import ready_condition_status
-from decube.kube.pods import is_terminal, pvc_name_of_pod_volume
+from decube.kube.pods import pods_using_claim, workload_of
+from decube.kube.replicated_volumes import copy_node_of
+from decube.kube.volume_kinds import image_spec_of, kind_for_claim, with_kind
 from decube.kube.volumes import (
     LOCAL_PROVISIONER,
     SELECTED_NODE,
@@ -43,7 +50,7 @@ from decube.kube.volumes import (
     new_provisioned_volume,
     storage_class_of,
 )
-from decube.transfer.items import merged
+from decube.object_transfer.items import merged
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -53,6 +60,8 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.resource import Object
     from decube.kube.api import Node, PersistentVolume, PersistentVolumeClaim, StorageClass
+
+_PODS_SHOWN_MAX: Final = 5
 
 
 class _Destination(NamedTuple):
@@ -85,7 +94,7 @@ class VolumeRestorer:
         self._destinations: list[_Destination] = []
         self.results: dict[str, Volume] = {volume.name: volume for volume in restore.volumes}
 
-    async def plan(self, volumes: Sequence[Volume]) -> None:
+    async def plan(self, volumes: Sequence[Volume], manifests: Mapping[str, Object]) -> None:
         """Find the destination of each volume, or raise. It changes nothing."""
         self._nodes = {name_of(node): node for node in (await self._admin.list(NODES, {}))[0]}
         self._classes = {
@@ -95,8 +104,10 @@ class VolumeRestorer:
         }
         with suppress(NotFound):
             self._namespace_uid = uid_of(await self._admin.get(NAMESPACES, "", self._namespace))
+        claims, _ = await self._admin.list(PERSISTENT_VOLUME_CLAIMS, {}, self._namespace)
         for saved in volumes:
-            if (name := self._request.to_volume or saved.name) not in self.results:
+            name = self._request.to_volume or _present_name(manifests[saved.name], claims)
+            if name not in self.results:
                 await self._plan_volume(saved, name)
 
     async def run(
@@ -112,16 +123,22 @@ class VolumeRestorer:
             saved, volume = destination.saved, destination.volume
             if volume is None:
                 claim = await self._reserve(destination, manifests[saved.name])
-                new_volumes.append(volume := self._new_volume(claim, destination.node))
+                new_volumes.append(volume := self._new_volume(claim, destination))
             is_new = destination.volume is None
-            targets[destination.node].append(
-                VolumeTarget(destination.name, name_of(volume), saved.snapshot, saved.owner, is_new)
+            target = VolumeTarget(
+                destination.name, name_of(volume), saved.snapshot, saved.owner, is_new
             )
+            target = replace(target, image=image_spec_of(volume))
+            if destination.claim is not None and not is_new:
+                quotas, _ = await self._admin.list(RESOURCE_QUOTAS, {}, self._namespace)
+                deletion = new_claim_deletion(destination.claim, self._namespace_uid, quotas)
+                target = replace(target, replaced=deletion)
+            targets[destination.node].append(target)
         request, context = self._request, self._context
         paths = {
             relative_path(path): relative_path(request.to_path or path) for path in request.paths
         }
-        repository = context.repository(backup.namespace, "volumes", backup.server)
+        repository = context.repository(backup.namespace, "volumes", backup.holder)
         async with context.open(repository, "read") as (session, access):
             tasks = {
                 node: RestoreTask(access, self._namespace, volumes, paths, request.overwrite)
@@ -132,7 +149,9 @@ class VolumeRestorer:
             with suppress(AlreadyExists):  # The client has repeated the request.
                 await self._admin.create(PERSISTENT_VOLUMES, "", volume)
         for saved, name, node, _, _ in self._destinations:
-            self.results[name] = replace(saved, name=name, node=node, state="Restored")
+            restored = replace(saved, name=name, node=node, state="Restored")
+            # The figures of the backup are those of the whole volume.
+            self.results[name] = replace(restored, files=0, size_bytes=0) if paths else restored
 
     async def _plan_volume(self, saved: Volume, name: str) -> None:
         claim = volume = None
@@ -163,6 +182,13 @@ class VolumeRestorer:
                 raise Invalid(f"{name} is no built-in local volume: use --to-volume")
             if not self._is_ready(node):
                 raise Conflict(f"the volume {name} is on the node {node}, which is not ready")
+            if is_missing and copy_node_of(volume) and not request.overwrite:
+                raise Conflict(
+                    f"the files of {name} are missing, but its copy on {copy_node_of(volume)} may "
+                    "be newer than this backup",
+                    hint=f"use it with `decube volumes promote {name} -n {self._namespace}`, or "
+                    "replace it with --overwrite",
+                )
             if not request.paths and not is_missing:
                 await self._require_no_pods(name)
             self._destinations.append(_Destination(saved, name, node, claim, volume))
@@ -196,13 +222,18 @@ class VolumeRestorer:
         return f"pvc-{digest[:32]}"
 
     async def _require_no_pods(self, claim: str) -> None:
-        for pod in (await self._admin.list(PODS, {}, self._namespace))[0]:
-            claims = [pvc_name_of_pod_volume(pod, used) for used in pod["spec"].get("volumes", ())]
-            if claim in claims and not is_terminal(pod):
-                raise Conflict(
-                    f"pod {name_of(pod)} uses the volume {claim}: stop it first, for example with "
-                    "`decube scale TYPE/NAME --replicas 0`"
-                )
+        everyone, _ = await self._admin.list(PODS, {}, self._namespace)
+        if not (pods := list(pods_using_claim(everyone, claim))):
+            return
+        shown = join_abbreviated(list(map(name_of, pods)), _PODS_SHOWN_MAX)
+        subject = f"pods {shown} use" if len(pods) > 1 else f"pod {shown} uses"
+        workloads = sorted({workload_of(pod) for pod in pods if not is_terminating(pod)})
+        commands = " and ".join(_command_to_stop(name, self._namespace) for name in workloads)
+        if is_instance(pods[0]) and commands:
+            service = database_of(pods[0]).removesuffix(CLUSTER_SUFFIX)
+            commands = f"`decube apps scale {service}=0 -n {self._namespace}`"
+        remedy = f"first run {commands}" if commands else "wait until that has stopped"
+        raise Conflict(f"{subject} the volume {claim}: {remedy}")
 
     def _storage_class(self, saved: Volume, claim: PersistentVolumeClaim | None) -> str:
         if claim is not None:
@@ -250,12 +281,30 @@ class VolumeRestorer:
             return await self._user.patch(PERSISTENT_VOLUME_CLAIMS, self._namespace, name, change)
         metadata |= {"name": name, "namespace": self._namespace, "managedFields": None}
         spec["storageClassName"] = self._storage_class(destination.saved, None)
+        if self._request.to_volume and is_instance(manifest):  # No database must start from it.
+            metadata["labels"] = None
         body = merged(manifest, change)
         return await self._user.create(PERSISTENT_VOLUME_CLAIMS, self._namespace, body)
 
-    def _new_volume(self, claim: PersistentVolumeClaim, node: str) -> PersistentVolume:
+    def _new_volume(
+        self, claim: PersistentVolumeClaim, destination: _Destination
+    ) -> PersistentVolume:
+        node = destination.node
         name, storage_class = claim["spec"]["volumeName"], self._classes[storage_class_of(claim)]
         source = local_volume_path_and_affinity(node, name)
         volume = new_provisioned_volume(claim, storage_class, source)
         metadata = new_local_volume_metadata(node, name, VolumeDirectoryState.PRESENT)
-        return cast("PersistentVolume", {**volume, "metadata": metadata})
+        kind = kind_for_claim(claim, storage_class)
+        return with_kind({**volume, "metadata": metadata}, kind, destination.saved.disk_bytes_max)
+
+
+def _present_name(saved: Object, claims: Sequence[PersistentVolumeClaim]) -> str:
+    """Return the claim for saved files. A replicated database can have another primary by now."""
+    database = database_of(saved)
+    return name_of((database and primary_claim(claims, database)) or saved)
+
+
+def _command_to_stop(workload: str, namespace: str) -> str:
+    if workload.partition("/")[0] in ("deployment", "statefulset", "replicaset"):
+        return f"`decube scale {workload} --replicas 0 -n {namespace}`"
+    return f"`decube delete {workload} -n {namespace}`"

@@ -23,6 +23,7 @@ GROUPS: Final = {
             *("replication", "runs", "schedules", "signedtokens", "snapshots", "tokens"),
             *("alarms", "compactions", "problems", "sharedsecrets", "triggers", "vaultsecrets"),
             *("alertreceivers", "alerts", "jobsources", "silences"),
+            *("teamalerts", "teamreceivers", "teamsilences"),
         ),
         "decube",
     ),
@@ -87,7 +88,7 @@ def _with_usual_scope(plural: str, group: str) -> _Resource:
     return _Resource(plural, group, group != "decube" and plural not in CLUSTER_SCOPED)
 
 
-def _find_resource(resources: "ResourceMapper", kind: str, group: str) -> _Resource:
+def _find_resource(resources: ResourceMapper, kind: str, group: str) -> _Resource:
     """Look up a name. Raises `NotFound`, also for a category such as `all`."""
     found, *_ = resources.named(f"{kind}.{group}" if group else kind)
     if kind.lower() not in found.names:

@@ -1,6 +1,7 @@
 """`decube access init`, `status`, `off` and `recover`: turns access control on and off."""
 
 import os
+import shlex
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -70,6 +71,7 @@ def init(
         print_line(client.token)
     if output == "table":
         _print_next_steps(client.address, file)
+        _warn_about_expiry(created["info"], user)
     if created["warning"]:
         report(created["warning"])
 
@@ -85,6 +87,16 @@ def _print_next_steps(address: str, file: Path) -> None:
   If all tokens are lost:   decube access recover, on the server's machine
   What it protects:         `decube manual access`, also about the etcd port""",
     )
+
+
+def _warn_about_expiry(token: dict[str, Any], user: str) -> None:
+    """Say when an administrator's token ends, since there may be nobody else to renew it."""
+    if expires_at := token["expires_at"]:
+        report(
+            f"the token expires at {expires_at}, also for executors that use your login",
+            f"`decube access tokens create {shlex.quote(user)} --group {ADMINISTRATORS}` makes the "
+            "next one; with `--expires 0` it never expires",
+        )
 
 
 def status(*, server: Server = Server(), output: Output = "table") -> None:
@@ -133,10 +145,10 @@ def recover(
         decube access recover --data-dir /var/lib/decube --user ada
     """
     from decube.cli.server.start import load_settings
-    from decube.daemon import data_directory
+    from decube.config.data_path import choose_path
 
     settings = load_settings(config, data_dir)
-    directory = data_directory.choose_path(settings.node.data_dir, os.environ)
+    directory = choose_path(settings.node.data_dir, os.environ)
     client = RestClient(f"unix:{directory / OWNER_SOCKET}", TIMEOUT_DEFAULT.seconds)
     body = {"name": user, "groups": [ADMINISTRATORS], "note": "recovered"}
     try:
@@ -151,6 +163,7 @@ def recover(
         "this token is for an administrator",
         "`decube login` uses it. Lost tokens stay valid until `decube access tokens revoke`",
     )
+    _warn_about_expiry(created["info"], user)
 
 
 def print_token(created: dict[str, Any], output: OutputFormat) -> None:
@@ -233,7 +246,7 @@ def _executor_names(client: RestClient) -> list[str]:
     try:
         with_local_token(client)
         return [executor["name"] for executor in client.call("GET", EXECUTORS)["executors"]]
-    except (Denied, Unauthenticated, Unimplemented):
+    except Denied, Unauthenticated, Unimplemented:
         return []
     finally:
         client.token = token

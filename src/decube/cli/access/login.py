@@ -19,7 +19,7 @@ from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import print_table
 from decube.client import servers, tokens
 from decube.client.local_token import as_owner
-from decube.client.logins import Login, delete_login, find_login, save_login
+from decube.client.logins import Login, add_server, delete_login, find_login, save_login
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.routes import ACCESS, USER, WEB_CODES
 from decube.kit.crypto.trust import client_context
@@ -49,7 +49,8 @@ def login(
 
     `decube access tokens create` prints the whole command. With --ca-fingerprint,
     the cluster becomes the default of all commands until `decube logout`, and they
-    fail over between its servers.
+    fail over between its servers. If all that it knows are gone, --address alone adds
+    another server of that cluster.
 
     With --web, it prints a code instead. Type it into the server's web page, which
     then acts for you. The code is valid once, and for two minutes.
@@ -66,12 +67,13 @@ def login(
         _print_sign_in_code(server, output)
         return
     ca_pem = _fetch_ca(server, ca_fingerprint) if ca_fingerprint else ""
+    is_added = not ca_pem and _add_to_current_login(server)
     client, name = _unauthenticated_client(server, ca_pem)
     if server.token_file is not None:
         tokens.with_token(client, server.token_file)
     elif token:
         client.token = tokens.validate_token(token, "--token")
-    else:
+    elif not (is_added and client.token):
         client.token = tokens.validate_token(_read_token(client.address), "the input")
     user = _verify_token(client)
     file = _save_token(client, name)
@@ -145,6 +147,14 @@ def _find_login(server: Server) -> Login | None:
     if server.address is not DEFAULT_ADDRESS:
         return find_login(server.address)
     return find_login(None) if server.cacert is None else None
+
+
+def _add_to_current_login(server: Server) -> bool:
+    """Return whether the address is a new server of the current login's cluster."""
+    if server.address is DEFAULT_ADDRESS or server.is_given or find_login(server.address):
+        return False
+    current = find_login(None)
+    return current is not None and add_server(current, server.address, server.timeout.seconds)
 
 
 def _fetch_ca(server: Server, fingerprint: str) -> str:

@@ -6,7 +6,7 @@ so those about identities warn if it has other credentials.
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
 from decube.cli.options import Server
@@ -19,11 +19,10 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ResourceMapper
     from decube.client.kubernetes.kubeconfig import ClientConfig
 
-_T = TypeVar("_T")
 _REVIEW_TIMEOUT_S: Final = 2.0
 
 
-def read_resources(server: Server) -> "ResourceMapper":
+def read_resources(server: Server) -> ResourceMapper:
     """Return the resources that the server has. Raises `DecubeError`."""
     from decube.client.kubernetes.discovery import discover_resources
 
@@ -33,7 +32,7 @@ def read_resources(server: Server) -> "ResourceMapper":
 def is_namespace_missing(server: Server, namespace: str) -> bool:
     """Return whether a namespace is known to be absent; False without the API or permission."""
 
-    async def is_missing(api: "KubernetesClient") -> bool:
+    async def is_missing(api: KubernetesClient) -> bool:
         try:
             await api.call("GET", f"/api/v1/namespaces/{quote(namespace, safe='')}")
         except NotFound:
@@ -48,8 +47,8 @@ def is_namespace_missing(server: Server, namespace: str) -> bool:
 
 def warn_about_kubeconfig(server: Server) -> None:
     """Warn if `$KUBECONFIG` makes kubectl or our commands act as another user or elsewhere."""
-    from decube.cli.orchestrator.connection import ADMINISTRATOR
-    from decube.cli.orchestrator.kubeconfig_variable import (
+    from decube.cli.kubernetes.connection import ADMINISTRATOR
+    from decube.cli.kubernetes.kubeconfig_variable import (
         choose_kubeconfigs,
         kubeconfigs_from_environment,
     )
@@ -68,7 +67,7 @@ def warn_about_kubeconfig(server: Server) -> None:
         if config.credentials and config.credentials.runs_program:  # which could open a browser
             user = "the user of a credential plugin"
         else:
-            user = _run(config, _read_user_name, _REVIEW_TIMEOUT_S)
+            user = _run(config, lambda api: api.read_user_name(), _REVIEW_TIMEOUT_S)
         if user == ADMINISTRATOR and _is_owner_of_cluster(server, paths):
             return
         effect = f"there you are {escape_controls(user)} at {config.destination.address}"
@@ -81,7 +80,7 @@ def warn_about_kubeconfig(server: Server) -> None:
 
 
 def _is_owner_of_cluster(server: Server, paths: str) -> bool:
-    from decube.cli.orchestrator.connection import connect, has_ca_in_first
+    from decube.cli.kubernetes.connection import connect, has_ca_in_first
 
     with suppress(DecubeError):
         connection = connect(server)
@@ -89,14 +88,8 @@ def _is_owner_of_cluster(server: Server, paths: str) -> bool:
     return False
 
 
-async def _read_user_name(api: "KubernetesClient") -> str:
-    review = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
-    reviewed = await api.call("POST", f"/apis/{review['apiVersion']}/selfsubjectreviews", review)
-    return str(reviewed["status"]["userInfo"]["username"])
-
-
-def _read(server: Server, read: Callable[["KubernetesClient"], Awaitable[_T]]) -> _T:
-    from decube.cli.orchestrator.connection import config_through_rest_port, connect
+def _read[T](server: Server, read: Callable[[KubernetesClient], Awaitable[T]]) -> T:
+    from decube.cli.kubernetes.connection import config_through_rest_port, connect
     from decube.client.kubernetes.kubeconfig import load_client_config
 
     connection = connect(server)
@@ -105,14 +98,14 @@ def _read(server: Server, read: Callable[["KubernetesClient"], Awaitable[_T]]) -
     return _run(config, read, server.timeout.seconds)
 
 
-def _run(
-    config: "ClientConfig", read: Callable[["KubernetesClient"], Awaitable[_T]], timeout_s: float
-) -> _T:
+def _run[T](
+    config: ClientConfig, read: Callable[[KubernetesClient], Awaitable[T]], timeout_s: float
+) -> T:
     import asyncio
 
     from decube.client.kubernetes.client import KubernetesClient
 
-    async def run() -> _T:
+    async def run() -> T:
         api = KubernetesClient(config, timeout_s=timeout_s)
         try:
             return await read(api)

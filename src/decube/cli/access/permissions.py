@@ -1,14 +1,15 @@
 """`decube access can-i`, `who-can`, `grant` and `revoke`."""
 
 from typing import Annotated, Any, Final
-from urllib.parse import quote
 
 from cyclopts import Parameter
 
 from decube.cli.access.actions import access_review_query
 from decube.cli.access.lookups import is_namespace_missing, warn_about_kubeconfig
+from decube.cli.access.root_grants import confirm_grant, grants_route
 from decube.cli.options import Output, Server
 from decube.cli.parsing.values import ALLOW_EMPTY
+from decube.cli.terminal.confirmation import Yes
 from decube.cli.terminal.errors import exit_code_for_error, report
 from decube.cli.terminal.output import OutputFormat, print_line, print_list, print_object
 from decube.cli.terminal.table import escape_controls, print_table
@@ -127,23 +128,26 @@ def grant(
     user: ToUser = "",
     group: ToGroup = "",
     namespace: GrantNamespace = "",
+    yes: Yes = False,
     server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """Grant a role to a user or a group: view, edit, admin, cluster-admin or your own.
 
-    You can only grant permissions that you have yourself. It warns if the role amounts
-    to root on the nodes, as edit does outside the namespaces of `decube teams`.
+    You can only grant permissions that you have yourself. If the role amounts to root on
+    the nodes, as edit does outside the namespaces of `decube teams`, it asks first on a
+    terminal, and else warns.
 
     For example:
 
         decube access grant edit --user ada
         decube access grant view --group developers -n web
     """
-    client = server.client()
-    response = client.call("PUT", _grants_route(namespace), query=_grant_query(role, user, group))
+    client, query = server.client(), _grant_query(role, user, group)
+    has_asked = not yes and confirm_grant(client, role, namespace, user or f"the group {group}")
+    response = client.call("PUT", grants_route(namespace), query=query)
     _print_grant_change(role, user, group, namespace, "granted", output)
-    if way := response.get("root_on_nodes"):
+    if not has_asked and (way := response.get("root_on_nodes")):
         report(
             f"warning: this role amounts to root on the nodes: {escape_controls(way)}",
             "`decube teams apply` makes a namespace in which edit and admin do not",
@@ -175,21 +179,11 @@ def revoke(
         decube access revoke view --group developers -n web
     """
     client = server.client()
-    response = client.call(
-        "DELETE", _grants_route(namespace), query=_grant_query(role, user, group)
-    )
+    response = client.call("DELETE", grants_route(namespace), query=_grant_query(role, user, group))
     verb = "revoked" if response["revoked"] else "was not granted"
     _print_grant_change(role, user, group, namespace, verb, output)
     if not response["revoked"] and not namespace and output == "table":
         report("grants in single namespaces stay: revoke them with --namespace")
-
-
-def _grants_route(namespace: str) -> str:
-    return (
-        f"{ACCESS}/namespaces/{quote(namespace, safe='')}/grants"
-        if namespace
-        else f"{ACCESS}/grants"
-    )
 
 
 def _grant_query(role: str, user: str, group: str) -> dict[str, str]:

@@ -7,8 +7,10 @@ from urllib.parse import quote
 from cyclopts import Parameter
 
 from decube.cli.access.actions import CLUSTER_SCOPED
+from decube.cli.access.root_grants import confirm_grant
 from decube.cli.options import Output, Server
 from decube.cli.parsing.values import ALLOW_EMPTY
+from decube.cli.terminal.confirmation import Yes
 from decube.cli.terminal.errors import report_error
 from decube.cli.terminal.inputs import read_manifests
 from decube.cli.terminal.output import OutputFormat, print_line, print_object
@@ -35,11 +37,14 @@ _ROUTES: Final[dict[str, Kind]] = {
 }
 
 
-def apply(*, file: File, server: Server = Server(), output: Output = "table") -> int:
+def apply(
+    *, file: File, yes: Yes = False, server: Server = Server(), output: Output = "table"
+) -> int:
     """Create or replace the roles and bindings of a file, in the format of Kubernetes.
 
     The file can have several documents or a List. One that fails does not stop the
-    others.
+    others. On a terminal, it asks before it binds a stored ClusterRole that amounts
+    to root on the nodes.
 
     For example:
 
@@ -53,6 +58,8 @@ def apply(*, file: File, server: Server = Server(), output: Output = "table") ->
     for number, obj in enumerate(objects, start=1):
         _validate_rbac_object(obj, f"{name}, object {number}")
     client, codes, applied = server.client(), [], []
+    for obj in () if yes else objects:
+        _confirm_binding(client, obj)
     for obj in objects:
         kind, metadata = _ROUTES[obj["kind"]], obj["metadata"]
         try:
@@ -73,6 +80,15 @@ def apply(*, file: File, server: Server = Server(), output: Output = "table") ->
     if output in ("json", "yaml"):
         print_object({"kind": "List", "apiVersion": "v1", "items": applied}, output)
     return codes[0] if codes else 0
+
+
+def _confirm_binding(client: RestClient, obj: dict[str, Any]) -> None:
+    match obj:
+        case {"roleRef": {"kind": "ClusterRole", "name": str(role)}, "subjects": [_, *_]}:
+            metadata = obj["metadata"]
+            namespace = metadata.get("namespace") or "default"
+            scope = namespace if obj["kind"] == "RoleBinding" else ""
+            confirm_grant(client, role, scope, f"the subjects of {metadata['name']}")
 
 
 def get(

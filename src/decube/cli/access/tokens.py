@@ -14,12 +14,13 @@ from decube.cli.executor.grants import ExecutorGrants
 from decube.cli.options import Output, Server
 from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.resources import Object, RestResource, read_all_pages
+from decube.cli.terminal.confirmation import Yes, confirm, is_interactive
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import OutputFormat, format_pairs, print_line
 from decube.cli.terminal.table import Columns
 from decube.client import servers
 from decube.client.rest import RestClient
-from decube.client.routes import EXECUTOR_LABELS, EXECUTORS, SIGNED_TOKENS, TOKENS
+from decube.client.routes import ACCESS, EXECUTOR_LABELS, EXECUTORS, SIGNED_TOKENS, TOKENS
 from decube.kit.errors import DecubeError, Denied, Invalid, NotFound, Unimplemented
 from decube.model.names import validate_name
 
@@ -65,7 +66,11 @@ def create(
     grants: ExecutorGrants = ExecutorGrants(),
     service: Annotated[str, Parameter(help="Instead of a user: the name of a service.")] = "",
     expires: Annotated[
-        str, Parameter(help="The time until it expires, like 90d; by default, or with 0, never.")
+        str,
+        Parameter(
+            help="The time until it expires, like 30d, or 0 for never. Default: the server's "
+            "access.token_ttl, 90d, for a user, and never for an executor or a service."
+        ),
     ] = "",
     note: Annotated[str, Parameter(help="What it is for, such as the machine."), ALLOW_EMPTY] = "",
     signed: Annotated[
@@ -74,6 +79,7 @@ def create(
     audience: Annotated[
         str, Parameter(help="With --signed: the only service that accepts it.")
     ] = "",
+    yes: Yes = False,
     server: Server = Server(),
     output: Output = "table",
 ) -> None:
@@ -100,19 +106,16 @@ def create(
         decube access tokens create --service web --signed
     """
     named = {"user": user, "executor": executor, "service": service}
-    given = [(kind, name) for kind, name in named.items() if name]
-    if len(given) > 1 or not (given or signed):
-        raise Invalid("name one user, --executor or --service", field="user")
-    body: dict[str, Any] = {"groups": list(group)}
-    if given:
-        body["kind"], body["name"] = given[0]
-    if labels := grants.labels():  # older servers reject the field
+    body: dict[str, Any] = {"groups": list(group), **_holder_of(named, is_optional=signed)}
+    if labels := grants.labels():
         if signed or not executor:
             option = "--label" if grants.label else "a grant of namespaces"
             raise Invalid(f"{option} needs --executor, and no --signed", field="label")
         body["labels"] = labels
     if expires:
         body["expires_in_seconds"] = parse_ttl_seconds(expires)
+    if ADMINISTRATORS in group and is_interactive():
+        confirm(f"make {user} an administrator, who is root on all nodes", yes=yes)
     if signed:
         _create_signed_token(server, body, audience, note, output)
         return
@@ -121,6 +124,14 @@ def create(
     _create_stored_token(server, {**body, "note": note}, output)
     if body.get("expires_in_seconds") == 0:
         report(f"warning: with --expires {expires} the token never expires")
+
+
+def _holder_of(named: dict[str, str], *, is_optional: bool) -> dict[str, str]:
+    """Return the kind and the name of the one holder that the arguments give."""
+    given = [{"kind": kind, "name": name} for kind, name in named.items() if name]
+    if len(given) > 1 or not (given or is_optional):
+        raise Invalid("name one user, --executor or --service", field="user")
+    return given[0] if given else {}
 
 
 def _create_stored_token(server: Server, body: dict[str, Any], output: OutputFormat) -> None:
@@ -219,7 +230,9 @@ def _print_usage_hint(created: Object, target: _RemoteTarget, *, is_service: boo
         login = ("decube", "login", "--address", *target.arguments, "--token", created["token"])
         usage += f"\n\n  {shlex.join(login)}\n"
         usage += f"\n  {target.loopback_warning}" if target.loopback_warning else ""
-    report(f"this is the only time that the token of {user} is shown", usage)
+    expires_at = created["info"]["expires_at"]
+    expiry = f"; it expires at {expires_at}" if expires_at else ""
+    report(f"this is the only time that the token of {user} is shown{expiry}", usage)
 
 
 def _create_signed_token(
@@ -260,6 +273,8 @@ def revoke(
 ) -> None:
     """Revoke tokens, by id or by user. All servers reject them within a second.
 
+    With --user, the client certificates that the user has so far are revoked too.
+
     For example:
 
         decube access tokens revoke 0123456789ab
@@ -270,12 +285,22 @@ def revoke(
         raise Invalid("name tokens or --user, not both", field="user")
     ids = _token_ids_of_user(client, user) if user else TOKEN.parse_all(tokens)
     if user and not ids and not ignore_not_found:
-        raise NotFound(f"{user} has no tokens", hint=_LIST_HINT)
+        hint = f"{_LIST_HINT}; --ignore-not-found revokes only the user's certificates"
+        raise NotFound(f"{user} has no tokens", hint=hint)
+    if user:
+        _revoke_certificates(client, user)
     delete = partial(TOKEN.delete, client)
     try:
         TOKEN.delete_each(ids, delete, ignore_not_found=ignore_not_found, output=output)
     except NotFound as error:
         raise NotFound(error.message, hint=_LIST_HINT) from error
+
+
+def _revoke_certificates(client: RestClient, user: str) -> None:
+    try:
+        client.call("DELETE", f"{ACCESS}/certificates", query={"user": user})
+    except DecubeError as error:  # An earlier server or a full store must still revoke the tokens.
+        report(f"warning: client certificates of {user} stay valid: {error.message}")
 
 
 def _token_ids_of_user(client: RestClient, user: str) -> list[str]:

@@ -1,32 +1,23 @@
-"""The add-ons that come with DeCube.
+"""An add-on as the commands apply it. `gateway` includes `ingress`, whose Traefik serves it."""
 
-An add-on is a list of manifests with pinned images: a file in this package, a generated one in
-`upstream/` (`tools/addons/upstream.py`), or both. A label marks its objects, and the commands
-change no object without it. `gateway` includes `ingress`, whose Traefik serves it.
-"""
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-import json
-from pathlib import Path
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple
-
-from decube.cli.orchestrator.manifests import Manifest, read_objects, resolve_manifests
-from decube.kit.errors import Invalid
+from decube.cli.kubernetes.manifests import Manifest, resolve_manifests
+from decube.kit.version import product_version
+from decube.model.addons.names import VERSION_ANNOTATION, AddonName
+lazy from decube.kube.addons.manifests import addon_of, container_of, read_addon
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ResourceMapper
     from decube.client.kubernetes.resource import Object
 
-AddonName = Literal["ingress", "gateway", "cert-manager", "charts"]
 DESCRIPTIONS: Final[dict[AddonName, str]] = {
     "ingress": "Traefik serves Ingresses on ports 80 and 443 of every node",
     "gateway": "the Gateway API, served by the Traefik of ingress",
     "cert-manager": "cert-manager issues and renews Certificates",
     "charts": "the servers install HelmCharts with Helm",
+    "postgres": "CloudNativePG runs replicated databases; the first one enables it",
 }
-ADDON_LABEL: Final = "decube.io/addon"
-_IMAGE_ANNOTATION: Final = "decube.io/addon-image"
-"""On the DaemonSet: the image that replaces the pinned one."""
-_HERE: Final = Path(__file__).parent
 _GATEWAY_ARGUMENTS: Final = (
     "--providers.kubernetesgateway=true",
     "--providers.kubernetesgateway.statusaddress.service.namespace=kube-system",
@@ -41,13 +32,16 @@ class Addon(NamedTuple):
     manifests: list[Manifest]
 
     @classmethod
-    def load(cls, name: AddonName, kinds: "ResourceMapper") -> "Addon":
+    def load(cls, name: AddonName, kinds: ResourceMapper) -> Addon:
         """Read an add-on from the package. Raises `Invalid` if the server lacks a kind."""
-        objects = _read_addon(name) + (_read_addon("ingress") if name == "gateway" else [])
+        objects = read_addon(name) + (read_addon("ingress") if name == "gateway" else [])
         sourced = [(f"add-on {name}", obj) for obj in objects]
         addon = cls(name, resolve_manifests(kinds, sourced, "", "kube-system"))
         if name == "gateway":
             addon.serve_gateways()
+        for binding in addon.of_kind("ClusterRoleBinding"):
+            annotations = binding.obj["metadata"].setdefault("annotations", {})
+            annotations[VERSION_ANNOTATION] = product_version()
         return addon
 
     @property
@@ -72,58 +66,10 @@ class Addon(NamedTuple):
         """Return the manifests of a kind, such as `Service`."""
         return [manifest for manifest in self.manifests if manifest.kind.name == kind]
 
-    def owns(self, obj: "Object") -> bool:
+    def owns(self, obj: Object) -> bool:
         """Return whether an object in the cluster belongs to this add-on."""
         return addon_of(obj) in {addon_of(manifest.obj) for manifest in self.manifests}
 
     def serve_gateways(self) -> None:
         """Enable Traefik's provider for the Gateway API."""
-        _container_of(self.workloads[0].obj)["args"] += _GATEWAY_ARGUMENTS
-
-    def choose_image(self, image: str, installed: "Object | None") -> None:
-        """Replace the pinned image by `image`, or else by an earlier choice for `installed`.
-
-        Raises `Invalid` unless the add-on has exactly one image.
-        """
-        annotations = (installed["metadata"].get("annotations") if installed else None) or {}
-        if not (image := image or annotations.get(_IMAGE_ANNOTATION, "")):
-            return
-        if len(self.workloads) != 1:
-            raise Invalid(
-                f"--image does not apply to {self.name}, which has {len(self.workloads)} images",
-                field="image",
-                hint="for a mirror, see `decube manual nodes#registries`",
-            )
-        if image != image_of(workload := self.workloads[0].obj):
-            workload["metadata"]["annotations"] = {_IMAGE_ANNOTATION: image}
-            _container_of(workload)["image"] = image
-
-
-def addon_of(obj: "Object") -> str:
-    """Return the add-on to which an object belongs, or ""."""
-    return str((obj["metadata"].get("labels") or {}).get(ADDON_LABEL, ""))
-
-
-def image_of(workload: "Object") -> str:
-    """Return the image of a DaemonSet or Deployment."""
-    return str(_container_of(workload)["image"])
-
-
-def _container_of(workload: "Object") -> "Object":
-    container: Object = workload["spec"]["template"]["spec"]["containers"][0]
-    return container
-
-
-def _read_addon(name: AddonName) -> "list[Object]":
-    import gzip
-
-    from decube.kube.charts.specs import DEFINITIONS_FILE
-
-    objects: list[Object] = []
-    if (upstream := _HERE / "upstream" / f"{name}.json.gz").exists():
-        objects += json.loads(gzip.decompress(upstream.read_bytes()))
-    if (own := DEFINITIONS_FILE if name == "charts" else _HERE / f"{name}.yaml").exists():
-        objects += [obj for _, obj in read_objects([own], recursive=False)]
-    for obj in objects:
-        obj["metadata"].setdefault("labels", {})[ADDON_LABEL] = name
-    return objects
+        container_of(self.workloads[0].obj)["args"] += _GATEWAY_ARGUMENTS

@@ -5,9 +5,16 @@ from typing import Annotated, Any, Final
 
 from cyclopts import App, Parameter
 
-from decube.cli.addons.catalogue import DESCRIPTIONS, Addon, AddonName
-from decube.cli.addons.conflicts import find_removable, keep_default_class, require_no_conflicts
+from decube.cli.addons.catalogue import DESCRIPTIONS, Addon
+from decube.cli.addons.conflicts import (
+    find_removable,
+    keep_default_class,
+    require_gateway_api,
+    require_no_conflicts,
+)
+from decube.cli.addons.options import AddonOptions
 from decube.cli.addons.status import AddonStatus, is_enabled, read_status
+from decube.cli.kubernetes.options import Cluster, Session, WaitingCluster
 from decube.cli.options import Output
 from decube.cli.orchestrator.apply import (
     DryRun,
@@ -17,12 +24,12 @@ from decube.cli.orchestrator.apply import (
     read_and_apply,
     versions_with_warning,
 )
-from decube.cli.orchestrator.options import Cluster, Session, WaitingCluster
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_list, print_object
 from decube.cli.terminal.table import print_table
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Conflict, DecubeError, Invalid, NotFound, Unavailable
+from decube.kit.errors import Conflict, DecubeError, NotFound, Unavailable
+from decube.model.addons.names import AddonName
 
 app = App(name="addons", help="Install components such as an ingress controller.", version_flags=[])
 Name = Annotated[AddonName, Parameter(help="The add-on.")]
@@ -59,32 +66,28 @@ def enable(
     name: Name,
     /,
     *,
-    image: Annotated[
-        str, Parameter(help="An image instead of the pinned one. Later calls keep it.")
-    ] = "",
+    options: AddonOptions = AddonOptions(),
     wait: Annotated[bool, Parameter(help="Wait until it works, by default for 5 minutes.")] = True,
     dry_run: DryRun = False,
     cluster: WaitingCluster = WaitingCluster(),
     output: Output = "table",
 ) -> None:
-    """Install an add-on, or update it to the version that comes with this DeCube.
+    """Install an add-on, change its options, or reset it to the version of this DeCube.
 
     With --dry-run, -o yaml prints its manifests.
 
     For example:
 
         decube addons enable ingress
-        decube addons enable ingress --image registry.example.com/traefik:v3.6.12
+        decube addons enable ingress --trusted-proxy 10.0.0.0/24 --upload-timeout 4h
+        decube addons enable ingress --image registry.example.com/traefik:v3.8.3
         decube addons enable ingress --dry-run -o yaml
         decube addons enable cert-manager
     """
-    if not image.isprintable() or " " in image:
-        raise Invalid(f'--image is not the name of an image: "{image}"', field="image")
 
     async def work(session: Session) -> None:
-        addon = await _prepare(session, name, image)
-        if name == "ingress" and await _has_gateway(session):
-            addon.serve_gateways()
+        has_gateway = name == "ingress" and await _has_gateway(session)
+        addon = await _prepare(session, name, options, has_gateway=has_gateway)
         is_shown = output == "table"
         await _apply(session, addon, dry_run=True, is_shown=is_shown and dry_run)
         if dry_run:
@@ -127,7 +130,7 @@ def disable(
         removable = await find_removable(session.api, addon)
         ingress = Addon.load("ingress", await session.kinds())
         if name == "gateway" and removable and await is_enabled(session.api, ingress):
-            ingress = await _prepare(session, "ingress", "")
+            ingress = await _prepare(session, "ingress", AddonOptions(), has_gateway=False)
             await _apply(session, ingress, dry_run=dry_run, is_shown=False)
         for manifest, current in removable:
             options = {
@@ -149,12 +152,19 @@ def disable(
         print_line(f"{name} is not enabled")
 
 
-async def _prepare(session: Session, name: AddonName, image: str) -> Addon:
+async def _prepare(
+    session: Session, name: AddonName, options: AddonOptions, *, has_gateway: bool
+) -> Addon:
     """Load an add-on, and adapt it to the cluster. Raises `Conflict` and `Invalid`."""
     addon = Addon.load(name, await session.kinds())
     await require_no_conflicts(session.api, addon)
     installed = await get_or_none(session.api, addon.workloads[0].path) if addon.workloads else None
-    addon.choose_image(image, installed)
+    if has_gateway:
+        addon.serve_gateways()
+    options.apply_to(addon, installed)
+    if name == "ingress":
+        gateway = Addon.load("gateway", await session.kinds())
+        await require_gateway_api(session.api, gateway, addon.workloads[0], installed)
     if other := await keep_default_class(session.api, addon):
         report(f"the IngressClass {other} stays the default: set ingressClassName to use ingress")
     return addon

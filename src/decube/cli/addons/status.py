@@ -2,15 +2,16 @@
 
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
-from decube.cli.addons.catalogue import Addon, image_of
+from decube.cli.addons.catalogue import Addon
 from decube.cli.orchestrator.apply import get_or_none
 from decube.cli.orchestrator.rollout import rollout_status
 from decube.client.kubernetes.resource import Resource
 from decube.kit.errors import Unavailable
 from decube.kit.text import count_of
+lazy from decube.kube.addons.manifests import image_of
 
 if TYPE_CHECKING:
-    from decube.cli.orchestrator.manifests import Manifest
+    from decube.cli.kubernetes.manifests import Manifest
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.resource import Object
 
@@ -34,7 +35,7 @@ class AddonStatus(NamedTuple):
     hint: str = ""
 
 
-async def read_status(api: "KubernetesClient", addon: Addon) -> AddonStatus:
+async def read_status(api: KubernetesClient, addon: Addon) -> AddonStatus:
     """Return the state of an add-on in the cluster."""
     image = image_of(addon.workloads[0].obj) if addon.workloads else ""
     if not await is_enabled(api, addon):
@@ -44,7 +45,7 @@ async def read_status(api: "KubernetesClient", addon: Addon) -> AddonStatus:
     return await _read_status_of_objects(api, addon, image)
 
 
-async def _read_status_of_objects(api: "KubernetesClient", addon: Addon, image: str) -> AddonStatus:
+async def _read_status_of_objects(api: KubernetesClient, addon: Addon, image: str) -> AddonStatus:
     status, detail = AddonStatus(addon.name, "not ready", image), ""
     for manifest in sorted(addon.manifests, key=lambda item: item not in addon.workloads):
         if (current := await get_or_none(api, manifest.path)) is None:
@@ -68,14 +69,14 @@ async def _read_status_of_objects(api: "KubernetesClient", addon: Addon, image: 
     return status._replace(state="ready", detail=detail)
 
 
-async def is_enabled(api: "KubernetesClient", addon: Addon) -> bool:
+async def is_enabled(api: KubernetesClient, addon: Addon) -> bool:
     """Return whether the cluster has an add-on, be it working or not."""
     marker = await get_or_none(api, addon.marker.path)
     return marker is not None and addon.owns(marker)
 
 
 async def _explain_workload(
-    api: "KubernetesClient", workload: "Manifest", current: "Object"
+    api: KubernetesClient, workload: Manifest, current: Object
 ) -> tuple[str, str] | None:
     """Return what a workload waits for and what to do about it; None if it works."""
     try:
@@ -91,7 +92,7 @@ async def _explain_workload(
     return None
 
 
-async def _explain_pods(api: "KubernetesClient", workload: "Manifest") -> tuple[str, str]:
+async def _explain_pods(api: KubernetesClient, workload: Manifest) -> tuple[str, str]:
     """Return why the first pod that is not ready waits, and what to do about it."""
     namespace, labels = workload.namespace, workload.obj["spec"]["selector"]["matchLabels"]
     selector = ",".join(f"{name}={value}" for name, value in labels.items())
@@ -124,14 +125,14 @@ async def _explain_pods(api: "KubernetesClient", workload: "Manifest") -> tuple[
     return f"on {node}: {warning or 'the pod is starting'}", hint
 
 
-async def _last_warning(api: "KubernetesClient", namespace: str, name: str) -> str:
+async def _last_warning(api: KubernetesClient, namespace: str, name: str) -> str:
     query = {"fieldSelector": f"involvedObject.name={name},type=Warning"}
     events, _ = await api.list(_EVENTS, query, namespace)
     events.sort(key=lambda event: event.get("lastTimestamp") or "")
     return str(events[-1]["message"]) if events else ""
 
 
-def _condition(obj: "Object", name: str) -> dict[str, str]:
+def _condition(obj: Object, name: str) -> dict[str, str]:
     from decube.kube.conditions import find_condition
 
     conditions: list[dict[str, str]] | None = obj.get("status", {}).get("conditions")

@@ -17,7 +17,7 @@ from decube.cli.terminal.output import log_to_stderr, print_line, print_object
 from decube.cli.terminal.table import print_table
 from decube.client.rest import DEFAULT_ADDRESS
 from decube.client.tls import ClientTls
-from decube.containers.types import REGISTRIES_FILE
+from decube.cri.types import REGISTRIES_FILE
 from decube.kit.durations import parse_duration
 from decube.kit.errors import Invalid
 from decube.kit.imports import import_structlog
@@ -260,7 +260,7 @@ def reset(
         decube agent reset
     """
     from decube.agent.reset import NodeResetPaths, reset_node
-    from decube.containers.containerd_paths import locate_containerd
+    from decube.cri.containerd_paths import locate_containerd
     from decube.kit.process.directory_lock import lock_directory
 
     reject_dev_node()
@@ -295,7 +295,7 @@ def check(
     """
     import_structlog()
     from decube.agent.preflight import run_preflight_checks
-    from decube.containers.containerd_paths import locate_containerd
+    from decube.cri.containerd_paths import locate_containerd
 
     log_to_stderr()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # So trial pods are removed.
@@ -343,9 +343,9 @@ def import_(
     """
     import_structlog()
     from decube.cli.dev.real_node import NODE_SOCKET, is_dev_node_running
-    from decube.containers.containerd_paths import locate_containerd
-    from decube.containers.image_import import import_archive, import_directory
-    from decube.containers.managed_containerd import ManagedContainerd
+    from decube.cri.containerd_paths import locate_containerd
+    from decube.cri.image_import import import_archive, import_directory
+    from decube.cri.managed_containerd import ManagedContainerd
 
     if not path.exists():
         raise Invalid(f"there is no file or directory {path}", field="path")

@@ -10,12 +10,12 @@ from cyclopts import App, Parameter
 
 from decube.cli.arguments import parse_ttl_seconds
 from decube.cli.executor.grants import ExecutorGrants
-from decube.cli.options import Output, Server
-from decube.cli.orchestrator.connection import (
+from decube.cli.kubernetes.connection import (
     client_config_of,
     connect,
     select_kubeconfigs,
 )
+from decube.cli.options import Output, Server
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.client.routes import KUBERNETES_MOUNT
@@ -92,9 +92,9 @@ def create(
         api = KubernetesClient(client_config)
         try:
             body: dict[str, object] = {"node": name, "ttlSeconds": ttl_s}
-            if role not in (None, "node"):  # older servers reject the field
+            if role is not None:
                 body["role"] = role
-            if labels:  # and this one
+            if labels:
                 body["labels"] = labels
             response: dict[str, Any] = await api.call("POST", "/decube/v1/node-tokens", body)
             return response, server or await _reachable_server_address(api, used)
@@ -131,7 +131,7 @@ def _print_token(token: dict[str, Any], address: str, role: Role | None, output:
         )
 
 
-async def _reachable_server_address(api: "KubernetesClient", used: Address) -> str:
+async def _reachable_server_address(api: KubernetesClient, used: Address) -> str:
     """Return the address in use, or a server's advertised address if that is loopback."""
     if used.is_loopback:
         with suppress(DecubeError, LookupError, TypeError):

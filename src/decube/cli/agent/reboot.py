@@ -7,8 +7,8 @@ from typing import Annotated, Final
 from cyclopts import Parameter
 
 from decube.cli.installation.machine_plan import PlanCommand, PlanOptions
+from decube.cli.kubernetes.options import Session, WaitingCluster
 from decube.cli.options import ObjectOutput
-from decube.cli.orchestrator.options import Session, WaitingCluster
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.kit.errors import Invalid
 
@@ -57,7 +57,7 @@ def reboot(
         decube nodes reboot --all --delete-emptydir-data --yes
         decube nodes reboot --status
     """
-    from decube.machine_plans.types import PlanRequest, Work
+    from decube.machine_updates.types import PlanRequest, Work
 
     is_existing = options.status or options.resume or options.cancel
     if bool(names) == options.all and not (is_existing and not names):

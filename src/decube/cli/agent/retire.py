@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 from cyclopts import Parameter
 
 from decube.cli.installation.options import DryRun
+from decube.cli.kubernetes.options import Session, WaitingCluster
 from decube.cli.options import ObjectOutput
-from decube.cli.orchestrator.options import Session, WaitingCluster
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
-from decube.kit.errors import Invalid, NotFound, Unavailable
+from decube.kit.errors import Conflict, Denied, Invalid, NotFound, Unavailable
 from decube.kit.text import count_of, join_abbreviated
 
 if TYPE_CHECKING:
@@ -42,6 +42,10 @@ def retire(
         bool,
         Parameter(negative=(), help="Also lock out a name that the cluster no longer lists."),
     ] = False,
+    lose_backups: Annotated[
+        bool,
+        Parameter(negative=(), help="Copy nothing, and give up backups and images only it has."),
+    ] = False,
     dry_run: DryRun = False,
     yes: Yes = False,
     cluster: WaitingCluster = WaitingCluster(),
@@ -50,11 +54,12 @@ def retire(
     """Remove a machine from the cluster, and lock it out.
 
     A living machine is drained first, within disruption budgets, and finishes
-    its runs; that may take 10 minutes. Then its certificates and tokens end,
-    with all join tokens that admit its name, and its node, executor and server
-    are removed. The files of local volumes stay on its disk. It fails if the
-    other servers have no quorum. Repeat it to complete an interrupted run.
-    It asks first on a terminal, and needs --yes elsewhere.
+    its runs; that may take 10 minutes. Backups and images that only it has are
+    copied to another machine, or else it fails. Then its certificates and
+    tokens end, with all join tokens that admit its name, and its node, executor
+    and server are removed. The files of local volumes stay on its disk. It
+    fails if the other servers have no quorum. Repeat it to complete an
+    interrupted run. It asks first on a terminal, and needs --yes elsewhere.
 
     For example:
 
@@ -68,15 +73,20 @@ def retire(
     if problem := subdomain(name):
         raise Invalid(f'"{name}" is not the name of a machine: {problem}', field="name")
     found, warnings = cluster.run(lambda session: _inspect(session, name, unknown=unknown))
-    steps = list(_describe_steps(found, now=now))
+    steps = list(_describe_steps(found, now=now, lose_backups=lose_backups))
     gaps = list(_describe_gaps(found))
-    warnings += gaps
+    losses = list(_describe_lost_copies(found, lose_backups=lose_backups))
+    warnings += (*losses, *gaps)
     for warning in warnings:
         report(f"warning: {warning}")
     if not dry_run:
+        if losses and not lose_backups:
+            hint = f"start {name} and repeat this, or accept the loss with --lose-backups"
+            raise Conflict(f"{name} does not respond, and has backups or images", hint=hint)
         confirm(f"retire {name}: {', '.join(steps)}", yes=yes)
         timeout_s = cluster.timeout_s(_TIMEOUT_S)
-        cluster.run(lambda session: _retire(session, found, timeout_s, now=now))
+        body = {"allowsLoss": True} if lose_backups else {}
+        cluster.run(lambda session: _retire(session, found, body, timeout_s, now=now))
     next_steps = ["If the machine still runs, `decube uninstall` there stops its containers."]
     next_steps += [_ROTATION] if found.is_server else []
     next_steps = [*gaps, *next_steps]
@@ -90,12 +100,15 @@ def retire(
         print_line("\n".join((f"{name} is {outcome}", *next_steps)))
 
 
-async def _inspect(session: Session, name: str, *, unknown: bool) -> tuple["Retirement", list[str]]:
+async def _inspect(session: Session, name: str, *, unknown: bool) -> tuple[Retirement, list[str]]:
     """Return what a machine is, and what retiring it loses. Raises `DecubeError`."""
     import msgspec
 
     from decube.cli.orchestrator.volume_inventory import read_inventory
-    from decube.kube.kinds import PODS
+    from decube.kube.deleted_volumes import DELETED_COUNT
+    from decube.kube.kinds import NODES, PODS
+    from decube.kube.metadata import annotations_of
+    from decube.kube.volume_snapshots import SNAPSHOT_COUNT
     from decube.model.joining import MEMBERS_MIN, RETIREMENTS_ROUTE, Retirement
 
     try:
@@ -112,21 +125,29 @@ async def _inspect(session: Session, name: str, *, unknown: bool) -> tuple["Reti
         )
     pods, _ = await session.api.list(PODS, {"fieldSelector": f"spec.nodeName={name}"})
     warnings = list(_describe_lost_pods(pods))
-    if volumes := [local.name for local in await read_inventory(session.api) if local.node == name]:
+    inventory = (local for local in await read_inventory(session.api) if local.status != "Copy")
+    if volumes := [local.name for local in inventory if local.node == name]:
         warnings.append(
             f"{count_of(len(volumes), 'local volume')} will be out of reach, and pods that need "
             f"one will wait; the files stay on {name}: {join_abbreviated(volumes, _NAMES_MAX)}"
         )
+    with suppress(NotFound):
+        node = await session.api.get(NODES, "", name)
+        if count := annotations_of(node).get(DELETED_COUNT):
+            warnings.append(
+                f"its deleted volumes ({count}) can no longer be undeleted, and their files stay "
+                f"on {name}: see `decube volumes list --deleted`"
+            )
+        if count := annotations_of(node).get(SNAPSHOT_COUNT):
+            warnings.append(f"its snapshots of volumes ({count}) can no longer be restored")
     needs_quorum = found.is_server and not found.uses_postgres
     if needs_quorum and found.remaining_servers == MEMBERS_MIN - 1:
         warnings.append("two servers remain, and neither may fail until a third has joined")
     return found, warnings
 
 
-def _describe_gaps(found: "Retirement") -> Iterator[str]:
+def _describe_gaps(found: Retirement) -> Iterator[str]:
     """Yield the ways in that the retirement cannot close."""
-    if servers := join_abbreviated(found.old_servers, _NAMES_MAX):
-        yield f"servers of an earlier release accept its certificate until their upgrade: {servers}"
     if found.uses_postgres:
         yield "it has the credentials of store.url, and so access to all data: replace them"
     if found.is_executor and not found.tokens:
@@ -136,7 +157,7 @@ def _describe_gaps(found: "Retirement") -> Iterator[str]:
         )
 
 
-def _describe_lost_pods(pods: Sequence["Pod"]) -> Iterator[str]:
+def _describe_lost_pods(pods: Sequence[Pod]) -> Iterator[str]:
     from decube.kube.metadata import controller_of, name_of, namespace_of
     from decube.kube.pods import is_terminal
 
@@ -154,11 +175,19 @@ def _describe_lost_pods(pods: Sequence["Pod"]) -> Iterator[str]:
         yield f"{loss}: {join_abbreviated(names, _NAMES_MAX)}"
 
 
-def _describe_steps(found: "Retirement", *, now: bool) -> Iterator[str]:
+def _describe_lost_copies(found: Retirement, *, lose_backups: bool) -> Iterator[str]:
+    names, is_reachable = found.only_copies.names, found.only_copies.is_reachable
+    if names and (lose_backups or not is_reachable):
+        yield f"{found.name} has the only copy of {join_abbreviated(names, _NAMES_MAX)}"
+
+
+def _describe_steps(found: Retirement, *, now: bool, lose_backups: bool) -> Iterator[str]:
     if found.is_ready and not now:
         yield "drain its node"
     if found.is_executor and not now:
         yield "wait for its runs"
+    if (names := found.only_copies.names) and found.only_copies.is_reachable and not lose_backups:
+        yield f"copy to another machine what only it has: {join_abbreviated(names, _NAMES_MAX)}"
     if found.join_tokens:
         yield f"revoke {count_of(len(found.join_tokens), 'join token')}"
     yield "lock out its certificates and tokens"
@@ -170,15 +199,22 @@ def _describe_steps(found: "Retirement", *, now: bool) -> Iterator[str]:
         yield "remove its server"
 
 
-async def _retire(session: Session, found: "Retirement", timeout_s: float, *, now: bool) -> None:
-    from decube.cli.orchestrator.drain import drain_completely
+async def _retire(
+    session: Session, found: Retirement, body: dict[str, bool], timeout_s: float, *, now: bool
+) -> None:
+    from decube.cli.orchestrator.drain import run_drain
+    from decube.drains.types import TIMEOUT_S_MAX, DrainRequest
+    from decube.kube.drain.selection import EVICT_ALL
     from decube.model.joining import RETIREMENTS_ROUTE
 
     name = found.name
+    if found.is_executor and not now:
+        await _require_access_to_runs(session, name)
     try:
         if found.is_ready and not now:
             report(f"draining {name}")
-            await drain_completely(session, name, timeout_s)
+            request = DrainRequest(rules=EVICT_ALL, timeout_s=min(timeout_s, TIMEOUT_S_MAX))
+            await run_drain(session, name, request, report)
         if found.is_executor and not now:
             await _wait_for_runs(session, name, timeout_s)
     except Unavailable as error:
@@ -187,9 +223,18 @@ async def _retire(session: Session, found: "Retirement", timeout_s: float, *, no
             f"`decube drain {name} --undo` lets pods return"
         )
         raise Unavailable(error.message, hint=hint) from error
-    # Removing a server begins with a backup.
+    # Removing a server begins with copies and a backup.
     api = session.api.with_timeout(max(timeout_s, _TIMEOUT_S))
-    await api.call("POST", RETIREMENTS_ROUTE + name, {"allowsUnknown": True})
+    await api.call("POST", RETIREMENTS_ROUTE + name, {"allowsUnknown": True, **body})
+
+
+async def _require_access_to_runs(session: Session, name: str) -> None:
+    """Raise `Denied` before the drain if this user could not wait for the runs after it."""
+    try:
+        await _runs_on(session, name)
+    except Denied as error:
+        hint = "nothing has changed: run this as the server's owner, or skip the wait with --now"
+        raise Denied(f"cannot wait for the runs of {name}: {error.message}", hint=hint) from error
 
 
 async def _wait_for_runs(session: Session, name: str, timeout_s: float) -> None:

@@ -5,20 +5,19 @@ import os
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
-from decube.cli.orchestrator.connection import admin_kubeconfig
+from decube.cli.kubernetes.connection import admin_kubeconfig
 from decube.cli.terminal.output import log_to_stderr, print_line
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.tls import ClientTls
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict, Invalid
 from decube.kit.imports import import_structlog
+from decube.kit.presence import path_exists
 
 if TYPE_CHECKING:
     from decube.agent.options import SystemReserved
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -66,7 +65,7 @@ def run_agent_until_signal(flags: AgentFlags) -> int:
     from decube.agent.process import run
     from decube.agent.reservation import resolve_system_reserved
     from decube.client.kubernetes.kubeconfig import load_client_config
-    from decube.containers.containerd_paths import locate_containerd
+    from decube.cri.containerd_paths import locate_containerd
 
     log_to_stderr()
     resolve_system_reserved(flags.system_reserved, has_server=False)  # fails before the node joins
@@ -115,19 +114,19 @@ def _establish_identity(
     file, own_file = kubeconfig or data_dir / "kubeconfig", data_dir / "kubeconfig"
     name = name or os.environ.get("MUBELET_NODE_NAME", "") or determine_node_name(file, data_dir)
     _update_kubeconfig(file, *join, name, is_own=file == own_file)
-    if not (kubeconfig or file.exists()):
+    if not (kubeconfig or path_exists(file)):
         file = _find_local_kubeconfig(connection, data_dir)
     verify_certificate_matches_node(file, name)
     return name, file
 
 
-def _resolve_system_reserved(text: str, server_host: str) -> "SystemReserved":
+def _resolve_system_reserved(text: str, server_host: str) -> SystemReserved:
     from decube.agent.reservation import resolve_system_reserved
     from decube.installation.layout import UNITS, Layout
     from decube.kit.net.local_addresses import is_own_host
 
     # The agent of a server that has joined others may know only their addresses.
-    has_server = (Layout().units / UNITS["server"]).exists() or is_own_host(server_host)
+    has_server = path_exists(Layout().units / UNITS["server"]) or is_own_host(server_host)
     return resolve_system_reserved(text, has_server=has_server)
 
 
@@ -143,9 +142,9 @@ def _update_kubeconfig(file: Path, server: str, token: str, name: str, *, is_own
     """Join with a token, and follow `--server`. A kubeconfig of the user is never replaced."""
     from decube.agent.bootstrap import join_cluster, set_kubeconfig_server_address
 
-    if token and (is_own or not file.exists()):
+    if token and (is_own or not path_exists(file)):
         _wait_for_server(lambda: join_cluster(server, token, name, file, SystemClock().now()))
-    if server and is_own and file.exists():
+    if server and is_own and path_exists(file):
         set_kubeconfig_server_address(server, name, file)
 
 
@@ -153,12 +152,12 @@ def _find_local_kubeconfig(connection: LocalServer, data_dir: Path) -> Path:
     """Return the kubeconfig of this machine's server. Only a former node waits for that server."""
     from decube.agent.node_name import NODE_NAME_FILE
 
-    if not (data_dir / NODE_NAME_FILE).exists():
+    if not path_exists(data_dir / NODE_NAME_FILE):
         return admin_kubeconfig(connection)
     return _wait_for_server(lambda: asyncio.to_thread(admin_kubeconfig, connection))
 
 
-def _wait_for_server(request: Callable[[], Awaitable[T]]) -> T:
+def _wait_for_server[T](request: Callable[[], Awaitable[T]]) -> T:
     """Repeat a request until a server responds. SIGTERM and Ctrl-C exit with 0, as later on."""
     from decube.agent.server_wait import retry_until_server_responds
     from decube.kit.process.signals import run_until_signal

@@ -6,11 +6,12 @@ from urllib.parse import quote
 from cyclopts import App, Parameter
 
 from decube.cli.alerts import receivers, silences
+from decube.cli.alerts.scope import Team, call_alerts
 from decube.cli.options import ObjectOutput, Server
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_list, print_object
 from decube.cli.terminal.table import Columns, print_table
-from decube.client.routes import ALERT_RECEIVERS, ALERT_SERVERS, ALERTS
+from decube.client.routes import ALERT_SERVERS
 from decube.kit.errors import Invalid, NotFound
 
 _COLUMNS: Final = Columns(("STATE", "OBJECT", "REASON", "FIRED", "AFFECTED", "MESSAGE"), required=3)
@@ -27,6 +28,7 @@ def list_alerts(
     show_all: Annotated[
         bool, Parameter(name="--all", negative=(), help="Also those resolved within an hour.")
     ] = False,
+    team: Team = "",
     server: Server = Server(),
     output: ObjectOutput = "table",
 ) -> None:
@@ -37,7 +39,7 @@ def list_alerts(
         decube alerts list
         decube alerts list --all -o json
     """
-    listed = server.client().call("GET", ALERTS)
+    listed = call_alerts(server.client(), team, ("GET", ""))
     alerts = [alert for alert in listed["alerts"] if show_all or not alert["resolved_at"]]
     if output != "table":
         print_list("alerts", alerts, output)
@@ -50,7 +52,9 @@ def list_alerts(
 
 
 @app.command(name="test")
-def send_tests(*names: str, server: Server = Server(), output: ObjectOutput = "table") -> None:
+def send_tests(
+    *names: str, team: Team = "", server: Server = Server(), output: ObjectOutput = "table"
+) -> None:
     """Send a test message to some receivers, or to all.
 
     For example:
@@ -59,14 +63,14 @@ def send_tests(*names: str, server: Server = Server(), output: ObjectOutput = "t
         decube alerts test ops
     """
     client = server.client(max(server.timeout.seconds, receivers.TEST_S_MAX))
-    listed = () if names else client.call("GET", ALERT_RECEIVERS)["receivers"]
+    listed = () if names else call_alerts(client, team, ("GET", "/receivers"))["receivers"]
     if not (names := names or tuple(receiver["name"] for receiver in listed)):
         raise NotFound("there is no receiver", hint=_FIRST_STEP)
     failures: list[Invalid] = []
     tested = []
     for name in names:
         try:
-            tested.append(client.call("POST", f"{receivers.path_of(name)}/test"))
+            tested.append(call_alerts(client, team, ("POST", f"{receivers.path_of(name)}/test")))
             if output == "table":
                 print_line(f"receiver/{name}: a test was sent to {tested[-1]['target']}")
         except Invalid as error:

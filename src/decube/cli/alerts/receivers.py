@@ -8,11 +8,11 @@ from urllib.parse import quote
 
 from cyclopts import App, Parameter
 
+from decube.cli.alerts.scope import Team, call_alerts
 from decube.cli.options import ObjectOutput, Server
 from decube.cli.terminal.inputs import prompt_hidden, read_input
 from decube.cli.terminal.output import print_line, print_list, print_object
 from decube.cli.terminal.table import Columns, print_table
-from decube.client.routes import ALERT_RECEIVERS
 from decube.kit.errors import Invalid, NotFound, system_reason
 from decube.kit.text import decode
 
@@ -36,6 +36,8 @@ class DestinationOptions:
         Parameter(negative=(), help="A mail address; can be repeated.", group=_KIND),
     ] = ()
     slack: Annotated[str, _url("URL of an incoming webhook of Slack or Mattermost.")] = ""
+    teams: Annotated[str, _url("URL of a workflow of Microsoft Teams.")] = ""
+    pagerduty: Annotated[str, _url("Integration key of PagerDuty's Events API v2.")] = ""
     webhook: Annotated[str, _url("URL that gets the alerts as JSON.")] = ""
     heartbeat: Annotated[str, _url("URL that gets a request each minute, and no alerts.")] = ""
     mail_server: Annotated[
@@ -58,10 +60,17 @@ class DestinationOptions:
 
     def to_request(self) -> dict[str, Any]:
         """Return the destination of the API, and read its secret. Raises `Invalid`."""
-        urls = {"slack": self.slack, "webhook": self.webhook, "heartbeat": self.heartbeat}
+        urls = {
+            "slack": self.slack,
+            "teams": self.teams,
+            "pagerduty": self.pagerduty,
+            "webhook": self.webhook,
+            "heartbeat": self.heartbeat,
+        }
         types = [name for name, value in {"mail": self.mail, **urls}.items() if value]
         if len(types) != 1:
-            raise Invalid("give one of --mail, --slack, --webhook and --heartbeat", field="type")
+            message = "give one of --mail, --slack, --teams, --pagerduty, --webhook and --heartbeat"
+            raise Invalid(message, field="type")
         url = urls.get(types[0], "")
         has_password = self.mail and (self.mail_username or self.mail_password_file)
         return {
@@ -81,8 +90,8 @@ app = App(name="receivers", help="Choose where alerts go.", version_flags=[])
 
 
 def path_of(name: str) -> str:
-    """Return the route of a receiver."""
-    return f"{ALERT_RECEIVERS}/{quote(name, safe='')}"
+    """Return the path of a receiver, for `call_alerts`."""
+    return f"/receivers/{quote(name, safe='')}"
 
 
 @app.command
@@ -108,7 +117,8 @@ def add(
 ) -> None:
     """Add a receiver, or replace the one with this name. The first one turns alerts on.
 
-    URLs and passwords are stored encrypted, and never shown.
+    URLs and passwords are stored encrypted, and never shown. A team's member adds
+    one for the team's namespace.
 
     For example:
 
@@ -118,7 +128,8 @@ def add(
     """
     body = {"destination": destination.to_request(), "severity": severity, "namespaces": namespace}
     client = server.client(max(server.timeout.seconds, TEST_S_MAX))
-    receiver = client.call("PUT", path_of(name), query={"test": str(test).lower()}, body=body)
+    query, named = {"test": str(test).lower()}, next(iter(namespace), "")
+    receiver = call_alerts(client, "", ("PUT", path_of(name)), named=named, query=query, body=body)
     if output != "table":
         print_object(receiver, output)
     else:
@@ -126,14 +137,16 @@ def add(
 
 
 @app.command(name="list")
-def list_receivers(*, server: Server = Server(), output: ObjectOutput = "table") -> None:
+def list_receivers(
+    *, team: Team = "", server: Server = Server(), output: ObjectOutput = "table"
+) -> None:
     """List the receivers, and why one fails.
 
     For example:
 
         decube alerts receivers list
     """
-    receivers = server.client().call("GET", ALERT_RECEIVERS)["receivers"]
+    receivers = call_alerts(server.client(), team, ("GET", "/receivers"))["receivers"]
     if output != "table":
         print_list("receivers", receivers, output)
         return
@@ -149,14 +162,16 @@ def list_receivers(*, server: Server = Server(), output: ObjectOutput = "table")
 
 
 @app.command
-def remove(name: str, /, *, server: Server = Server(), output: ObjectOutput = "table") -> None:
+def remove(
+    name: str, /, *, team: Team = "", server: Server = Server(), output: ObjectOutput = "table"
+) -> None:
     """Remove a receiver. Exit code 3 if it does not exist.
 
     For example:
 
         decube alerts receivers remove chat
     """
-    if not server.client().call("DELETE", path_of(name))["deleted"]:
+    if not call_alerts(server.client(), team, ("DELETE", path_of(name)))["deleted"]:
         raise NotFound(f"the receiver {name} does not exist")
     if output != "table":
         print_object({"deleted": [name]}, output)

@@ -8,11 +8,11 @@ from urllib.parse import quote
 
 from cyclopts import App, Parameter
 
+from decube.cli.alerts.scope import Team, call_alerts
 from decube.cli.options import ObjectOutput, Server, parse_timeout_option
 from decube.cli.parsing.values import ALLOW_EMPTY, parsed_by
 from decube.cli.terminal.output import format_pairs, print_line, print_list, print_object
 from decube.cli.terminal.table import Columns, print_table
-from decube.client.routes import ALERT_SILENCES, ALERTS
 from decube.kit.durations import Duration
 from decube.kit.errors import DecubeError, Invalid, NotFound
 
@@ -52,6 +52,8 @@ def add(
 ) -> None:
     """Silence alerts. Those that still fire at the end are sent then.
 
+    A team's member silences only those of the team's namespace.
+
     For example:
 
         decube alerts silences add --name worker-1 --for 4h --comment "new disk"
@@ -63,7 +65,8 @@ def add(
         )
     seconds = math.ceil(duration.seconds)
     body = {"match": asdict(match), "duration_seconds": seconds, "comment": comment}
-    silence = server.client().call("POST", ALERT_SILENCES, body=body)
+    request = ("POST", "/silences")
+    silence = call_alerts(server.client(), "", request, named=match.namespace, body=body)
     if output != "table":
         print_object(silence, output)
     else:
@@ -82,7 +85,8 @@ def _matches_nothing(server: Server, match: Match) -> bool:
     from decube.alerts.types import AlertList, SilenceRule
 
     try:
-        listed = msgspec.convert(server.client().call("GET", ALERTS), AlertList)
+        response = call_alerts(server.client(), "", ("GET", ""), named=match.namespace)
+        listed = msgspec.convert(response, AlertList)
     except DecubeError:  # The silence exists, also if its user may not list alerts.
         return False
     rule = SilenceRule(**asdict(match))
@@ -90,14 +94,16 @@ def _matches_nothing(server: Server, match: Match) -> bool:
 
 
 @app.command(name="list")
-def list_silences(*, server: Server = Server(), output: ObjectOutput = "table") -> None:
+def list_silences(
+    *, team: Team = "", server: Server = Server(), output: ObjectOutput = "table"
+) -> None:
     """List the silences that have not ended.
 
     For example:
 
         decube alerts silences list
     """
-    silences = server.client().call("GET", ALERT_SILENCES)["silences"]
+    silences = call_alerts(server.client(), team, ("GET", "/silences"))["silences"]
     if output != "table":
         print_list("silences", silences, output)
         return
@@ -117,6 +123,7 @@ def remove(
     silence: Annotated[str, Parameter(name="ID")],
     /,
     *,
+    team: Team = "",
     server: Server = Server(),
     output: ObjectOutput = "table",
 ) -> None:
@@ -127,7 +134,8 @@ def remove(
         decube alerts silences remove 3f9a01c2
     """
     silence = silence.removeprefix("silence/")
-    if not server.client().call("DELETE", f"{ALERT_SILENCES}/{quote(silence, safe='')}")["deleted"]:
+    request = ("DELETE", f"/silences/{quote(silence, safe='')}")
+    if not call_alerts(server.client(), team, request)["deleted"]:
         raise NotFound(f"the silence {silence} does not exist")
     if output != "table":
         print_object({"deleted": [silence]}, output)

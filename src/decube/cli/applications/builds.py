@@ -11,11 +11,11 @@ from decube.images.push import build_image
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
+    from decube.applications.compose.project import Project, Service
     from decube.applications.objects import Application
-    from decube.applications.project import Project, Service
 
 
-def check_builds(project: "Project") -> None:
+def check_builds(project: Project) -> None:
     """Fail before the first write if an image cannot be built. Raises `DecubeError`."""
     services = [service for service in project.services if "build" in service.model]
     for service in services:
@@ -29,7 +29,7 @@ def check_builds(project: "Project") -> None:
         find_builder()
 
 
-async def build_images(application: "Application", project: "Project") -> dict[str, str]:
+async def build_images(application: Application, project: Project) -> dict[str, str]:
     """Return the references of the built images, by service. Raises `DecubeError`."""
     images = {
         service.key: await _build(application, service)
@@ -46,7 +46,7 @@ async def build_images(application: "Application", project: "Project") -> dict[s
     return {service.key: by_name[service.model["image"]] for service in users} | images
 
 
-async def _build(application: "Application", service: "Service") -> str:
+async def _build(application: Application, service: Service) -> str:
     model = service.model["build"]
     print_progress(f"{service.name}: building")
     with tempfile.TemporaryDirectory(prefix="decube-build-") as directory:

@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING
 
 from decube.applications.names import SERVICE_LABEL, WORKLOAD_KINDS
 from decube.applications.revisions import read_revisions
+from decube.applications.status.client import list_statuses
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -12,16 +13,14 @@ if TYPE_CHECKING:
 
 
 async def application_candidates(
-    api: "KubernetesClient", arguments: "Sequence[str]", option: str, namespace: str
+    api: KubernetesClient, arguments: Sequence[str], option: str, namespace: str
 ) -> list[str]:
     """Return what can follow `decube apps ARGUMENTS`. Raises `DecubeError`."""
     verb, *names = arguments
+    if verb in ("run", "exec", "restart", "scale", "cp"):  # They take no application's name.
+        return []
     if not names and not option and verb != "list":
-        revisions = await read_revisions(api, namespace)
-        # Without --namespace, the commands look in the namespace of the application's name.
-        return sorted(
-            {r.application for r in revisions if namespace or r.namespace == r.application}
-        )
+        return sorted({status.name for status in await list_statuses(api, namespace)})
     if not names or (verb, option) not in (("logs", ""), ("rollback", "--to")):
         return []
     history = await read_revisions(api, namespace or names[0], names[0])
@@ -32,7 +31,7 @@ async def application_candidates(
 
 
 async def image_candidates(
-    api: "KubernetesClient", namespace: str, given: "Sequence[str]"
+    api: KubernetesClient, namespace: str, given: Sequence[str]
 ) -> list[str]:
     """Return the names of a namespace's images that are not `given`. Raises `DecubeError`."""
     from decube.images.push import images_path

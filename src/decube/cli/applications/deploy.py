@@ -1,79 +1,34 @@
 """`decube deploy`: runs a Compose project, or a directory with a Dockerfile, in the cluster."""
 
-import os
-import sys
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
+from typing import TYPE_CHECKING, Annotated, Final
 
 from cyclopts import App, Parameter
 
+from decube.cli.applications.consenting import Allow, obtain_consents, review
+from decube.cli.applications.deploy_options import DeployOptions
 from decube.cli.applications.domain_setup import Requirement, SetupOptions, find_missing, set_up
+from decube.cli.kubernetes.options import Session, WaitingCluster
 from decube.cli.options import Output
-from decube.cli.orchestrator.options import Session, WaitingCluster
-from decube.cli.orchestrator.plans.asking import PlanFirst, confirm_plan
+from decube.cli.plans.asking import PlanFirst, confirm_plan
 from decube.cli.terminal.confirmation import Yes
-from decube.cli.terminal.output import print_line, print_object
-from decube.cli.terminal.table import escape_controls
-from decube.kit.errors import DecubeError, Invalid
+from decube.kit.errors import DecubeError, Invalid, Unavailable
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Sequence
 
-    from decube.applications.inputs import Inputs
+    from decube.applications.compose.inputs import Inputs
+    from decube.applications.consents import Consent
+    from decube.applications.deployments.types import Sources
     from decube.applications.objects import Application
-    from decube.client.kubernetes.resource import Object
-    from decube.plans.types import Change
+    from decube.applications.variables.types import VariableChanges
+    from decube.cli.applications.preparation import Preparation
 
 app = App(name="deploy", version_flags=[])
 TIMEOUT_S: Final = 600.0
-
-
-@Parameter(name="*", negative=())
-@dataclass(frozen=True, kw_only=True)
-class DeployOptions:
-    """What to deploy, and under which domains."""
-
-    file: Annotated[
-        tuple[Path, ...],
-        Parameter(name=["--file", "-f"], help="A Compose file; later ones override earlier ones."),
-    ] = ()
-    env_file: Annotated[
-        tuple[Path, ...], Parameter(help="Variables for the Compose file, instead of .env.")
-    ] = ()
-    profile: Annotated[
-        tuple[str, ...], Parameter(help="A profile to enable. Later deployments keep it.")
-    ] = ()
-    no_profile: Annotated[bool, Parameter(help="Forget the profiles of earlier flags.")] = False
-    name: Annotated[
-        str, Parameter(help="The application's name; by default the file's or the directory's.")
-    ] = ""
-    domain: Annotated[
-        tuple[str, ...],
-        Parameter(help="Serve it at HOST, or SERVICE:PORT=HOST. Later deployments keep it."),
-    ] = ()
-    no_domain: Annotated[bool, Parameter(help="Forget the domains of earlier flags.")] = False
-    certificate: Annotated[
-        Literal["auto", "acme", "cluster-ca", "none"] | None,
-        Parameter(help="Who issues the certificates; auto is cluster-ca for private names."),
-    ] = None
-    no_wait: Annotated[
-        bool, Parameter(help="Neither check nor wait for what the domains need.")
-    ] = False
-
-    def flags(self, earlier: dict[str, Any]) -> dict[str, Any]:
-        """Return the profiles and the options of `x-decube` of these flags, or of earlier ones."""
-        forgotten = ("domains", "certificate") * self.no_domain + ("profiles",) * self.no_profile
-        flags = {name: value for name, value in earlier.items() if name not in forgotten}
-        flags |= {"profiles": self.profiles()} if self.profiles() else {}
-        flags |= {"domains": list(self.domain)} if self.domain else {}
-        return flags | ({"certificate": self.certificate} if self.certificate else {})
-
-    def profiles(self) -> list[str]:
-        """Return the profiles that this call names, by flags or by Compose's variable."""
-        named = self.profile or os.environ.get("COMPOSE_PROFILES", "").split(",")
-        return sorted({name.strip() for name in named} - {""})
 
 
 @app.default
@@ -88,6 +43,7 @@ def deploy(
         ),
     ] = False,
     plan: PlanFirst = False,
+    allow: Allow = (),
     yes: Yes = False,
     cluster: WaitingCluster = WaitingCluster(),
     output: Output = "table",
@@ -98,273 +54,188 @@ def deploy(
     minutes for them. If one fails, the previous version keeps running, or starts
     again if it has a volume. Then it waits up to 2 minutes until the domains have
     their certificates. The namespace is the application's name unless you give
-    one. Volumes are never deleted. See `decube manual compose`.
+    one. Later deployments keep it, and the files, profiles and domains. It asks
+    before it removes a service, publishes a port, drops HTTPS or replaces another
+    project. Volumes are never deleted. See `decube manual compose`.
 
     For example:
 
         decube deploy --domain shop.example.com
         decube deploy --domain shop.example.com --enable-ingress --agree-tos
         decube deploy -f compose.yaml -f production.yaml --profile workers
+        decube deploy --environment staging --domain staging.example.com
+        decube deploy --allow remove-service
         decube deploy --plan
         decube deploy --dry-run -o yaml
     """
-    if options.domain and options.no_domain:
-        raise Invalid("give either --domain or --no-domain", field="domain")
-    if options.profile and options.no_profile:
-        raise Invalid("give either --profile or --no-profile", field="profile")
+    from decube.cli.applications import previews
+    from decube.cli.applications.preparation import prepare_without_server
+
+    options.validate()
     if options.no_wait and (setup.enable_ingress or setup.agree_tos):
         raise Invalid("--no-wait cannot set up the cluster: leave it out once", field="no-wait")
-    inputs, warnings = _load(options, options.profile)
-    namespace = cluster.namespace or inputs.project.name
     is_printed = dry_run and output != "table"
-    earlier, claims = ({}, None) if is_printed else _read_state(inputs, options, cluster, namespace)
-    flags = options.flags(earlier)
-    if (profiles := flags.get("profiles", [])) != options.profiles():
-        note = f"keeping --profile {' --profile '.join(profiles)}; --no-profile forgets that"
-        print(escape_controls(note), file=sys.stderr)
-        inputs, warnings = _load(options, profiles)
-    warnings += _check_profiles(inputs, options, earlier.get("profiles", []))
-    inputs = inputs._replace(stored_claims=claims)
-    _print_warnings(warnings)
-    objects = _translate(inputs, flags, is_shown=True)
-    if plan:
-        confirm_plan(cluster, partial(_plan_changes, inputs, flags, namespace), yes=yes or dry_run)
-    if dry_run:
-        _print_warnings(list(_limits_of_a_dry_run(inputs)))
     if is_printed:
-        _print_objects(objects, namespace, output)
+        preparation = prepare_without_server(options, cluster.namespace)
     else:
-        _Deployment(inputs, options, cluster, namespace).run(flags, setup, output, dry_run=dry_run)
+        preparation = _prepare(options, cluster)
+    if plan:
+        confirm_plan(cluster, partial(previews.plan_changes, preparation), yes=yes or dry_run)
+    if is_printed:
+        previews.print_objects(preparation, output)
+    elif dry_run:
+        cluster.run(partial(previews.print_changes, preparation))
+    else:
+        consents, missing = _check(preparation, options, cluster)
+        allowed = obtain_consents(consents, allow, yes=yes)
+        if missing:
+            set_up(missing, setup, cluster)
+        cluster.run(partial(_Deployment(preparation, options, cluster, allowed).run, output=output))
 
 
-def _load(options: DeployOptions, profiles: "Sequence[str]") -> "tuple[Inputs, list[str]]":
-    """Return the project with its files, and the loader's warnings."""
-    from decube.applications.files import read_local_paths
-    from decube.applications.inputs import Inputs
-    from decube.applications.loader import Source, load_project
-    from decube.applications.options import read_options
-    from decube.applications.project import Findings
+def _prepare(options: DeployOptions, cluster: WaitingCluster) -> Preparation:
+    from decube.applications.compose.loader_process import MissingVariables
+    from decube.cli.applications.preparation import find_location, prepare, prepare_without_server
 
-    source = Source(options.file, options.env_file, profiles, options.name)
-    project = load_project(source, Path.cwd(), loaded := Findings())
-    return Inputs(project, read_options(project), read_local_paths(project), {}), loaded.warnings
-
-
-def _check_profiles(inputs: "Inputs", options: DeployOptions, kept: "Sequence[str]") -> list[str]:
-    """Return a warning about profiles without services. Raises `Invalid` if they replace others.
-
-    Docker accepts any name, but here a typo would delete the services of the kept profile.
-    """
-    used = {name for s in inputs.project.services for name in s.model.get("profiles") or ()}
-    named = set(options.profiles())
-    if not (unknown := named - used - {"*"}):
-        return []
-    message = f"no service has the profile {', '.join(sorted(unknown))}"
-    if unknown - set(kept) and "*" not in named and (dropped := set(kept) - named):
-        raise Invalid(
-            f"{message}, and the services of {', '.join(sorted(dropped))} would be deleted",
-            field="profile",
-            hint="correct the name; to delete them, leave it out, or use --no-profile for all",
-        )
-    return [message]
-
-
-def _read_state(
-    inputs: "Inputs", options: DeployOptions, cluster: WaitingCluster, namespace: str
-) -> tuple[dict[str, Any], dict[str, str]]:
-    """Return the flags of the last deployment, and the claims of the namespace."""
+    namespace = cluster.namespace
     try:
-        return cluster.run(partial(_read_flags_and_claims, inputs.project.name, namespace))
-    except DecubeError:
-        if inputs.project.services:
-            _translate(inputs, options.flags({}), is_shown=False)  # Its errors need no server.
+        location = cluster.run(lambda session: find_location(session, options, namespace))
+    except Unavailable:
+        with suppress(MissingVariables):  # The other errors of a file need no server.
+            prepare_without_server(options, namespace)
         raise
+    return cluster.run(lambda session: prepare(session, options, namespace, location))
 
 
-async def _read_flags_and_claims(
-    name: str, namespace: str, session: Session
-) -> tuple[dict[str, Any], dict[str, str]]:
-    from decube.applications.objects import Application
-    from decube.applications.revisions import last_deployed, read_revisions
+def _check(
+    preparation: Preparation, options: DeployOptions, cluster: WaitingCluster
+) -> tuple[Sequence[Consent], list[Requirement]]:
+    """Return what needs the user's consent, and what the cluster lacks for the domains."""
+    from decube.applications.revisions import read_revisions, require_unlocked
+    from decube.cli.applications.builds import check_builds
+    from decube.cli.applications.preparation import objects_of
 
-    history = await read_revisions(session.api, namespace, name)
-    flags = (last_deployed(history) or history[-1]).flags if history else {}
-    return flags, await Application(session.api, namespace, name).claims_in_namespace()
+    async def work(session: Session) -> tuple[Sequence[Consent], list[Requirement]]:
+        application, objects = preparation.application(session), objects_of(preparation.inputs)
+        require_unlocked(await read_revisions(session.api, application.namespace, application.name))
+        consents = await review(application, objects, preparation.origin)
+        return consents, [] if options.no_wait else await find_missing(session.api, objects)
 
-
-@dataclass(frozen=True)
-class ComposeFiles:
-    """The Compose files of `decube plan`."""
-
-    files: list[Path]
-
-    async def changes(self, session: Session, namespace: str) -> "list[Change]":
-        """Return what `decube deploy` would change with the flags of its last call."""
-        options = DeployOptions(file=tuple(self.files))
-        inputs, warnings = _load(options, ())
-        namespace = namespace or inputs.project.name
-        earlier, claims = await _read_flags_and_claims(inputs.project.name, namespace, session)
-        flags = options.flags(earlier)
-        if (profiles := flags.get("profiles", [])) != options.profiles():
-            inputs, warnings = _load(options, profiles)
-        inputs = inputs._replace(stored_claims=claims)
-        _print_warnings(warnings)
-        _translate(inputs, flags, is_shown=True)
-        return await _plan_changes(inputs, flags, namespace, session)
-
-
-async def _plan_changes(
-    inputs: "Inputs", flags: dict[str, Any], namespace: str, session: Session
-) -> "list[Change]":
-    """Return the changes of a deployment that builds nothing: built images stay as they run."""
-    from decube.applications.identity import has_names
-    from decube.applications.names import RESOURCES, SERVICE_LABEL, WORKLOAD_KINDS
-    from decube.applications.objects import Application
-    from decube.cli.orchestrator.plans.changes import changes_of_deployment
-
-    application = Application(session.api, namespace, inputs.project.name)
-    stored = await application.read(kind for kind in RESOURCES if kind != "Secret")
-    running = {
-        obj["metadata"]["labels"].get(SERVICE_LABEL): obj["spec"]["template"]["spec"]["containers"]
-        for obj in stored.values()
-        if obj["kind"] in WORKLOAD_KINDS
-    }
-    images, warnings = {}, []
-    for service in inputs.project.services:
-        if "build" in service.model:
-            warnings.append(f"{service.path('build')}: a plan does not see changes of the image")
-            if service.name in running:
-                images[service.key] = running[service.name][0]["image"]
-        if has_names(service):
-            warnings.append(f"{service.path('user')}: a plan leaves out named users and groups")
-    _print_warnings(warnings)
-    inputs = inputs._replace(images=images, salt=await application.salt())
-    objects = _translate(inputs, flags, is_shown=False)
-    return await changes_of_deployment(application, objects, stored)
+    check_builds(preparation.inputs.project)
+    return cluster.run(work)
 
 
 @dataclass(frozen=True)
 class _Deployment:
-    inputs: "Inputs"
+    preparation: Preparation
     options: DeployOptions
     cluster: WaitingCluster
-    namespace: str
+    consents: tuple[str, ...]
 
-    def run(
-        self, flags: dict[str, Any], setup: SetupOptions, output: str, *, dry_run: bool
-    ) -> None:
-        from decube.cli.applications.builds import check_builds
-
-        if not dry_run:
-            check_builds(self.inputs.project)
-        missing = self.cluster.run(lambda s: self._prepare(s, flags, dry_run=dry_run))
-        if dry_run:
-            return
-        if missing:
-            set_up(missing, setup, self.cluster)
-        self.cluster.run(lambda session: self._roll_out(session, flags, output))
-
-    def _application(self, session: Session) -> "Application":
-        from decube.applications.objects import Application
-
-        return Application(session.api, self.namespace, self.inputs.project.name)
-
-    async def _prepare(
-        self, session: Session, flags: dict[str, Any], *, dry_run: bool
-    ) -> list[Requirement]:
-        """Return what the cluster lacks for the domains."""
-        from decube.applications.revisions import read_revisions, require_unlocked
-
-        application = self._application(session)
-        inputs = self.inputs._replace(salt=await application.salt())
-        objects = _translate(inputs, flags, is_shown=False)
-        if dry_run:
-            await _print_changes(application, objects)
-            return []
-        require_unlocked(await read_revisions(session.api, self.namespace, application.name))
-        return [] if self.options.no_wait else await find_missing(session.api, objects)
-
-    async def _roll_out(self, session: Session, flags: dict[str, Any], output: str) -> None:
-        from decube.applications.accounts import read_accounts
-        from decube.applications.identity import has_names
+    async def run(self, session: Session, output: str) -> None:
+        from decube.applications.compose.databases.translation import claims_of_databases
         from decube.applications.objects import own_claims
-        from decube.applications.revisions import Revision, read_revisions, without_secret_data
-        from decube.applications.rollout import Rollout
         from decube.cli.applications.builds import build_images
-        from decube.cli.applications.display import RolloutDisplay, print_result
+        from decube.cli.applications.display import print_result
         from decube.cli.applications.domain_wait import WAIT_S, wait_for_domains
+        from decube.cli.applications.first_check import ensure_accepted
+        from decube.cli.applications.image_sources import with_image_sources
+        from decube.cli.applications.image_volumes import with_image_volumes
+        from decube.cli.applications.preparation import objects_of
+        from decube.cli.applications.variables import changes_to_store
+        from decube.cli.orchestrator.operations.api import warn_about_backups
 
-        application = self._application(session)
-        await application.ensure_namespace()
-        images = await build_images(application, self.inputs.project)
-        inputs = self.inputs._replace(images=images, salt=await application.salt())
-        accounts = {
-            service.key: await read_accounts(application, service, inputs.image_of(service))
-            for service in filter(has_names, inputs.project.services)
-        }
-        objects = _translate(inputs._replace(accounts=accounts), flags, is_shown=False)
-        revision = Revision(application.name, self.namespace, without_secret_data(objects), flags)
-        history = await read_revisions(session.api, self.namespace, application.name)
-        display = RolloutDisplay(application)
-        rollout = Rollout(application, display, self.cluster.timeout_s(TIMEOUT_S))
-        running = await rollout.run(revision, objects, history)
-        # Only the file takes an external volume back, and not a rollback.
-        await application.mark_claims(own_claims(objects), as_external=False)
+        application = self.preparation.application(session)
+        sources = self._read_sources()  # before the build, during which files can change
+        await ensure_accepted(application, self.preparation, self.consents)
+        images = await build_images(application, self.preparation.inputs.project)
+        inputs = self.preparation.inputs._replace(images=images, salt=await application.salt())
+        inputs = await with_image_sources(application, inputs, stores=True)
+        inputs = await self._inspect_images(application, inputs)
+        new_claims = own_claims(objects_of(inputs)) - set(inputs.stored_claims or ())
+        new_claims -= claims_of_databases(objects_of(inputs), inputs.stored_claims or ())
+        await _warn_about_deleted(session, application.namespace, new_claims)
+        variables = changes_to_store(inputs.project)
+        number = await self._run_revision(application, inputs, sources, variables)
+        # The new pods report the VOLUMEs of an image that no node could inspect before.
+        reported, _ = await with_image_volumes(application, inputs, objects_of)
+        if (claims := own_claims(objects_of(reported))) - own_claims(objects_of(inputs)):
+            number = await self._run_revision(application, reported._replace(logins={}), sources)
         if not self.options.no_wait:
-            result = f"revision {running.number} of {application.name} is running"
+            result = f"revision {number} of {application.name} is running"
             await wait_for_domains(application, result, self.cluster.timeout_s(WAIT_S))
-        await print_result(application, running, output)
+        if images or claims:
+            await warn_about_backups(session, application.namespace)
+        await print_result(application, number, output)
+
+    async def _inspect_images(self, application: Application, inputs: Inputs) -> Inputs:
+        from decube.applications.accounts import read_accounts
+        from decube.applications.compose.identity import has_names
+        from decube.applications.inspection import Inspection
+        from decube.cli.applications.display import RolloutDisplay
+        from decube.cli.applications.image_sources import temporary_logins
+        from decube.cli.applications.image_volumes import with_image_volumes
+        from decube.cli.applications.preparation import objects_of
+
+        async with temporary_logins(application, inputs.logins) as copies:
+            accounts = {
+                service.key: await read_accounts(application, service, inputs, copies)
+                for service in filter(has_names, inputs.project.services)
+            }
+            inputs, timeout_s = (
+                inputs._replace(accounts=accounts),
+                self.cluster.timeout_s(TIMEOUT_S),
+            )
+            inspection = Inspection(application, RolloutDisplay().progress, timeout_s, copies)
+            inputs, _ = await with_image_volumes(application, inputs, objects_of, inspection)
+        return inputs
+
+    def _read_sources(self) -> Sources:
+        from decube.cli.applications.sources import read_sources
+
+        files = self.options.files() or [Path(file) for file in self.preparation.origin.files]
+        return read_sources(self.preparation.inputs.project.directory, files)
+
+    async def _run_revision(
+        self,
+        application: Application,
+        inputs: Inputs,
+        sources: Sources,
+        variables: VariableChanges | None = None,
+    ) -> int:
+        """Let the leader roll out the project, and return the revision that runs."""
+        from decube.applications.deployments.types import DeploymentRequest
+        from decube.cli.applications.following import request_and_follow
+        from decube.cli.applications.preparation import objects_of, print_warnings, warnings_of
+
+        shown = warnings_of(inputs._replace(image_volumes={}, image_reports={}))
+        print_warnings(warning for warning in warnings_of(inputs) if warning not in shown)
+        timeout_s = self.cluster.timeout_s(TIMEOUT_S)
+        request = DeploymentRequest(
+            objects=objects_of(inputs),
+            flags=self.preparation.flags,
+            origin=self.preparation.origin,
+            sources=sources,
+            variables=variables,
+            logins=dict(inputs.logins),
+            consents=self.consents,
+            timeout_s=timeout_s,
+        )
+        return (await request_and_follow(application, request)).running_number
 
 
-def _translate(inputs: "Inputs", flags: dict[str, Any], *, is_shown: bool) -> "list[Object]":
-    from msgspec.structs import replace
+async def _warn_about_deleted(session: Session, namespace: str, new_claims: set[str]) -> None:
+    """Say which new claims start empty although their earlier files can come back."""
+    from decube.cli.applications.preparation import print_warnings
+    from decube.cli.orchestrator.operations.deleted_volumes import read_deleted
 
-    from decube.applications.project import Findings
-    from decube.applications.translation import translate
-
-    options = replace(inputs.options, **{k: v for k, v in flags.items() if k != "profiles"})
-    objects = translate(inputs._replace(options=options), findings := Findings())
-    if is_shown:
-        _print_warnings(findings.warnings)
-    return objects
-
-
-def _limits_of_a_dry_run(inputs: "Inputs") -> "Iterator[str]":
-    from decube.applications.identity import has_names
-
-    for service in inputs.project.services:
-        if "build" in service.model:
-            yield f"{service.path('build')}: in a dry run, the image is only a placeholder"
-        if has_names(service):
-            yield f"{service.path('user')}: a dry run leaves out users and groups that have names"
-
-
-def _print_warnings(warnings: list[str]) -> None:
-    for warning in dict.fromkeys(warnings):
-        print(f"warning: {escape_controls(warning)}", file=sys.stderr)
-
-
-def _print_objects(objects: "list[Object]", namespace: str, output: str) -> None:
-    from decube.applications.names import reference_of
-
-    if output == "name":
-        print_line("\n".join(map(reference_of, objects)))
-        return
-    items: list[Object] = [
-        {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}
-    ]
-    items += [obj | {"metadata": obj["metadata"] | {"namespace": namespace}} for obj in objects]
-    print_object({"apiVersion": "v1", "kind": "List", "items": items}, output)
-
-
-async def _print_changes(application: "Application", objects: "list[Object]") -> None:
-    from decube.applications.names import reference_of
-
-    changes = dict.fromkeys(map(reference_of, objects), "created")
-    if await application.has_namespace():
-        changes = await application.validate(objects)
-        for reference, obj in (await application.read()).items():
-            if obj["kind"] not in ("Secret", "PersistentVolumeClaim"):
-                changes.setdefault(reference, "deleted")
-    for reference, change in changes.items():
-        print_line(f"{reference} {change} (dry run)")
+    with suppress(DecubeError):  # Another kind of cluster has no deleted volumes.
+        deleted = await read_deleted(session, namespace) if new_claims else []
+        print_warnings(
+            [
+                f"the volume {volume.claim} starts empty; `decube volumes undelete "
+                f"{volume.claim} --replace -n {namespace}` brings back its deleted files"
+                for volume in deleted
+                if volume.claim in new_claims and not volume.is_of_earlier_namespace
+            ]
+        )

@@ -17,7 +17,7 @@ from cyclopts import Parameter
 from decube.kit.errors import Denied, Invalid
 
 if TYPE_CHECKING:
-    from decube.cli.orchestrator.options import WaitingCluster
+    from decube.cli.kubernetes.options import WaitingCluster
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.resource import Object
 
@@ -61,7 +61,7 @@ class SetupOptions:
     ] = None
 
 
-async def find_missing(api: "KubernetesClient", objects: "Sequence[Object]") -> list[Requirement]:
+async def find_missing(api: KubernetesClient, objects: Sequence[Object]) -> list[Requirement]:
     """Return what the cluster lacks for the objects. Raises `Denied` if the user cannot add it."""
     from decube.model import https
 
@@ -81,9 +81,7 @@ async def find_missing(api: "KubernetesClient", objects: "Sequence[Object]") -> 
     return missing
 
 
-def set_up(
-    missing: Sequence[Requirement], options: SetupOptions, cluster: "WaitingCluster"
-) -> None:
+def set_up(missing: Sequence[Requirement], options: SetupOptions, cluster: WaitingCluster) -> None:
     """Add what is missing, once the user has agreed to all of it. Raises `DecubeError`."""
     from decube.cli.addons.commands import enable
     from decube.cli.https import settings
@@ -117,7 +115,7 @@ def _describe(missing: Sequence[Requirement]) -> str:
     return f"for a domain, the cluster needs {' and '.join(r.name for r in missing)}"
 
 
-async def _has_ingress_controller(api: "KubernetesClient") -> bool | None:
+async def _has_ingress_controller(api: KubernetesClient) -> bool | None:
     """Return None if the user may not know."""
     from decube.client.kubernetes.resource import Resource
 
@@ -127,7 +125,7 @@ async def _has_ingress_controller(api: "KubernetesClient") -> bool | None:
         return None
 
 
-async def _lacks_acme_account(api: "KubernetesClient") -> bool:
+async def _lacks_acme_account(api: KubernetesClient) -> bool:
     """Ask as a CA would, which needs no permission. Servers without ACME have no Ingress CA."""
     from decube.client.http_client import Request
     from decube.model import https
@@ -138,7 +136,7 @@ async def _lacks_acme_account(api: "KubernetesClient") -> bool:
     return (await api.send(Request("GET", https.CA_PATH))).status == HTTPStatus.OK
 
 
-async def _is_administrator(api: "KubernetesClient") -> bool:
+async def _is_administrator(api: KubernetesClient) -> bool:
     everything = {"verb": "*", "group": "*", "resource": "*"}
     review = await api.call("POST", _REVIEWS_PATH, {"spec": {"resourceAttributes": everything}})
     return bool(review["status"].get("allowed"))

@@ -10,13 +10,14 @@ import ssl
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.cli.applications.display import addresses_of, print_progress
+from decube.applications.addresses import addresses_of
+from decube.cli.applications.display import print_progress
 from decube.cli.applications.domain_setup import INGRESS
 from decube.cli.https.status import SECRETS, problem_of, secret_value
 from decube.cli.orchestrator.apply import get_or_none
 from decube.kit.clock import SystemClock
 from decube.kit.crypto.summary import summarize_certificate
-from decube.kit.errors import Unavailable
+from decube.kit.errors import Denied, Unavailable
 from decube.model import https
 
 if TYPE_CHECKING:
@@ -30,7 +31,6 @@ _POLL_S: Final = 0.3
 _PROBE_S: Final = 2.0
 _ADDRESSES_MAX: Final = 16
 _END_OF_CERTIFICATE: Final = b"-----END CERTIFICATE-----"
-_NO_ROUTE: Final = b"404 page not found\n"
 _RETRIES: Final = "DeCube keeps trying, and `decube https status` shows the state"
 
 
@@ -42,7 +42,7 @@ class _Obstacle(NamedTuple):
     is_transient: bool = False
 
 
-async def wait_for_domains(application: "Application", running: str, timeout_s: float) -> None:
+async def wait_for_domains(application: Application, running: str, timeout_s: float) -> None:
     """Wait for all domains. Raises `Unavailable`, whose message starts with `running`."""
     clock, first_seen_s = SystemClock(), dict[tuple[str, str], float]()
     deadline_s, finished = clock.monotonic_s() + timeout_s, set[str]()
@@ -71,7 +71,7 @@ async def wait_for_domains(application: "Application", running: str, timeout_s: 
         await clock.sleep(_POLL_S)
 
 
-async def _find_obstacles(application: "Application", finished: set[str]) -> dict[str, _Obstacle]:
+async def _find_obstacles(application: Application, finished: set[str]) -> dict[str, _Obstacle]:
     """Return the obstacle of each unfinished host, and add those that work to `finished`."""
     obstacles = {}
     for ingress in (await application.read(["Ingress"])).values():
@@ -85,17 +85,15 @@ async def _find_obstacles(application: "Application", finished: set[str]) -> dic
     return obstacles
 
 
-async def _find_obstacle(
-    application: "Application", ingress: "Object", host: str
-) -> _Obstacle | None:
+async def _find_obstacle(application: Application, ingress: Object, host: str) -> _Obstacle | None:
     addresses, class_name = addresses_of(ingress), ingress["spec"].get("ingressClassName")
     if not addresses and class_name in (None, "traefik"):  # others need not report addresses
         step = f"ask an administrator to run `{INGRESS.command}`, which also says what it lacks"
         return _Obstacle("no ingress controller serves it", step, is_transient=bool(class_name))
     leaf = b""
     if tls := ingress["spec"].get("tls"):
-        path = SECRETS.path(application.namespace, tls[0]["secretName"])
-        if not (leaf := _usable_leaf(await get_or_none(application.api, path), ingress)):
+        secret = await _read_certificate(application, tls[0]["secretName"])
+        if not (leaf := _usable_leaf(secret, ingress)):
             return _explain_missing_certificate(ingress)
     addresses = addresses[:_ADDRESSES_MAX]
     results = await asyncio.gather(*(_serves(address, host, leaf) for address in addresses))
@@ -107,11 +105,19 @@ async def _find_obstacle(
     return None
 
 
-def _issuer_of(ingress: "Object") -> str:
+async def _read_certificate(application: Application, name: str) -> Object | None:
+    try:
+        return await get_or_none(application.api, SECRETS.path(application.namespace, name))
+    except Denied:
+        secrets = await application.public_secrets()
+        return next((secret for secret in secrets if secret["metadata"]["name"] == name), None)
+
+
+def _issuer_of(ingress: Object) -> str:
     return str((ingress["metadata"].get("annotations") or {}).get(https.ISSUER_KEY, ""))
 
 
-def _usable_leaf(secret: "Object | None", ingress: "Object") -> bytes:
+def _usable_leaf(secret: Object | None, ingress: Object) -> bytes:
     """Return a Secret's certificate in DER, unless it has expired or is of the previous issuer."""
     labels, issuer = (
         (secret["metadata"].get("labels") if secret else None) or {},
@@ -125,7 +131,7 @@ def _usable_leaf(secret: "Object | None", ingress: "Object") -> bytes:
     return b""
 
 
-def _explain_missing_certificate(ingress: "Object") -> _Obstacle:
+def _explain_missing_certificate(ingress: Object) -> _Obstacle:
     if problem := problem_of(ingress):
         return _Obstacle(problem.message, f"{problem.next_step}; {_RETRIES}", problem.is_transient)
     why = "`decube why ingress/{name} -n {namespace}`".format_map(ingress["metadata"])
@@ -147,12 +153,12 @@ async def _serves(address: str, host: str, leaf: bytes) -> bool | None:
                     writer.transport.abort()  # an orderly end would outlast the event loop
                     return bool(served == leaf)
                 writer.write(f"GET / HTTP/1.0\r\nHost: {host}\r\n\r\n".encode())
-                return not (await reader.read(4096)).endswith(_NO_ROUTE)
+                return not (await reader.read(4096)).endswith(https.NO_ROUTE)
     except OSError:
         return None
 
 
-def _print_notes(ingress: "Object", host: str) -> None:
+def _print_notes(ingress: Object, host: str) -> None:
     if problem := problem_of(ingress):
         print_progress(f"warning: {host}: {problem.message}; {problem.next_step}")
     if _issuer_of(ingress) != https.ACME and (addresses := addresses_of(ingress)):

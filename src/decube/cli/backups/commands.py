@@ -7,23 +7,33 @@ from typing import TYPE_CHECKING, Annotated, Final, Literal
 
 from cyclopts import App, Parameter
 
+from decube.cli.backups import location
+from decube.cli.kubernetes.options import AllNamespaces, Cluster, Session
 from decube.cli.options import ObjectOutput, Output
-from decube.cli.orchestrator.options import AllNamespaces, Cluster, Session
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.output import print_line, print_list, print_object
-from decube.kit.errors import Invalid, NotFound
+from decube.kit.errors import DecubeError, Invalid, NotFound
 
 if TYPE_CHECKING:
-    from decube.backups.types import AnyOperation, Schedule
+    from decube.backups.types import AnyOperation, OperationList, Schedule
 
 app = App(
     name="backups",
     help="Back up and restore namespaces with the files of their volumes.",
     version_flags=[],
 )
+app.command(location.app)
 Wait = Annotated[bool, Parameter(help="Wait for the end; it also continues without this command.")]
 Id = Annotated[str, Parameter(help="The id that `decube backups list` shows.")]
 LastId = Annotated[str, Parameter(help="The id of the backup; by default the last complete one.")]
+Objects = Annotated[
+    tuple[str, ...],
+    Parameter(
+        name="--object",
+        negative=(),
+        help="Only this KIND/NAME, as it was saved, also if it grants access; can be repeated.",
+    ),
+]
 _KEEP_MAX: Final = 500
 
 
@@ -50,17 +60,21 @@ def create(
     from decube.cli.backups import printing
     from decube.cli.orchestrator.operations import api
 
-    async def work(session: Session) -> "list[AnyOperation]":
+    async def work(session: Session) -> list[AnyOperation]:
         names = await _namespaces(session) if all_namespaces else [_namespace(session)]
         started = [await api.operation(session, "POST", name) for name in names]
-        return [await api.wait(session, backup) for backup in started] if wait else started
+        if not wait:
+            return started
+        ended = [await api.wait(session, backup) for backup in started]
+        if all(backup.phase == "Succeeded" for backup in ended):
+            await api.warn_about_backups(session, "" if all_namespaces else names[0])
+        return ended
 
     backups = cluster.run(work)
     if all_namespaces:
         printing.print_operations(backups, output, is_wide=True)
     else:
         printing.print_operation(backups[0], output)
-    printing.warn_about_own_disk(backups)
     printing.require_success(backups)
 
 
@@ -117,6 +131,10 @@ def restore(
     *,
     to_namespace: Annotated[str, Parameter(help="Restore into this namespace instead.")] = "",
     volume: Annotated[str, Parameter(help="Restore only the volume of this claim.")] = "",
+    object_: Objects = (),
+    start: Annotated[
+        bool, Parameter(negative=(), help="Let a copy in another namespace run at once.")
+    ] = False,
     to_volume: Annotated[str, Parameter(help="The claim that gets the files of --volume.")] = "",
     path: Annotated[
         tuple[str, ...],
@@ -138,31 +156,71 @@ def restore(
     """Restore a namespace, a volume or single files, with your own permissions.
 
     What exists stays, unless you use --overwrite. No pod starts before its volumes are complete.
+    Access and quotas never grow, and a copy waits for `decube backups start`.
 
     For example:
 
         decube backups restore -n shop
         decube backups restore 20270105-030000-5f2a9c -n shop --to-namespace shop-copy
+        decube backups restore -n shop --object rolebinding/web --overwrite
         decube backups restore -n shop --volume uploads --to-volume uploads-old
         decube backups restore -n shop --volume uploads --path logo.png --to-path logo-old.png
     """
+    from msgspec import UNSET
+
     from decube.backups.types import RestoreRequest
 
     request = RestoreRequest(
         backup=id_ and _id(id_),
         to_namespace=to_namespace and _label(to_namespace),
-        volume=volume,
-        to_volume=to_volume,
+        volume=_claim(volume),
+        to_volume=_claim(to_volume),
         paths=path,
         to_path=to_path,
         node=node,
         overwrite=overwrite,
         allow_partial=allow_partial,
+        objects=object_ or UNSET,
+        start=start or UNSET,
     )
     if overwrite:
-        what = to_path or ", ".join(path) or to_volume or volume or "all objects and volumes"
+        selected = to_path or ", ".join(path or object_) or to_volume or volume
+        what = selected or "all objects and volumes"
         confirm(f"overwrite {what} in {to_namespace or cluster.effective_namespace()}", yes=yes)
     _run(cluster, "restore", request, output, wait=wait)
+
+
+@app.command(name="start")
+def start_(*, cluster: Cluster = Cluster(), output: ObjectOutput = "table") -> int:
+    """Start a copy that `restore --to-namespace` has made.
+
+    Its workloads, Jobs and CronJobs then run with the Secrets of the original, and operators get
+    its custom resources. Change or delete what must not run first.
+
+    For example:
+
+        decube backups start -n shop-copy
+    """
+    from decube.cli.backups import printing
+    from decube.cli.migrate.starting import Selection, exit_code_of_start, start_held
+    from decube.cli.orchestrator.operations import api
+
+    async def work(session: Session) -> tuple[list[dict[str, str]], OperationList]:
+        started = await api.start(session, _namespace(session))
+        started.operations[:] = [await api.wait(session, found) for found in started.operations]
+        return await start_held(session, Selection("all", [session.namespace]), output), started
+
+    rows, started = cluster.run(work)
+    if output != "table":
+        print_list("workloads", rows, output)
+    elif started.operations:
+        printing.print_operation(started.operations[0], output)
+    elif not (rows or started.warnings):
+        print_line("Nothing is held.")
+    printing.require_success(started.operations)
+    if started.warnings:
+        raise DecubeError(started.warnings[0])
+    return exit_code_of_start(rows)
 
 
 @app.command
@@ -171,22 +229,40 @@ def verify(
     /,
     *,
     percent: Annotated[int, Parameter(help="How much of the volumes' data to read.")] = 100,
+    restore: Annotated[
+        bool,
+        Parameter(negative=(), help="Also restore it into a scratch copy, and start its pods."),
+    ] = False,
+    ready_timeout: Annotated[
+        str, Parameter(help="How long the pods of --restore may take; by default 5m.")
+    ] = "",
     wait: Wait = True,
     cluster: Cluster = Cluster(),
     output: Output = "table",
 ) -> None:
     """Check that a backup is complete, and that the data of its namespace is intact.
 
+    The scratch copy of --restore has no network access, runs no Job, and is removed again.
+
     For example:
 
         decube backups verify -n shop
         decube backups verify -n shop --percent 10
+        decube backups verify -n shop --restore
     """
-    from decube.backups.types import VerifyRequest
+    from msgspec import UNSET
+
+    from decube.backups.types import READY_S_MAX, VerifyRequest
+    from decube.kit.durations import parse_duration
 
     if not 0 <= percent <= 100:  # noqa: PLR2004 - all
         raise Invalid("--percent must be from 0 to 100", field="percent")
-    request = VerifyRequest(backup=id_ and _id(id_), percent=percent)
+    ready_s = int(parse_duration(ready_timeout).seconds) if ready_timeout else 0
+    if ready_timeout and not (restore and 1 <= ready_s <= READY_S_MAX):
+        raise Invalid("--ready-timeout needs --restore, and must be from 1s to 1h")
+    request = VerifyRequest(
+        backup=id_ and _id(id_), percent=percent, restore=restore or UNSET, ready_s=ready_s or UNSET
+    )
     _run(cluster, "verify", request, output, wait=wait)
 
 
@@ -242,6 +318,9 @@ def schedule(
     keep_daily: Annotated[int, Parameter(help="Keep the last backup of this many days.")] = 7,
     keep_weekly: Annotated[int, Parameter(help="Keep the last backup of this many weeks.")] = 4,
     keep_monthly: Annotated[int, Parameter(help="Keep the last backup of this many months.")] = 6,
+    verify_restore: Annotated[
+        str, Parameter(help="How often `verify --restore` proves a new backup, like @weekly.")
+    ] = "",
     off: Annotated[
         bool, Parameter(negative=(), help="Remove the schedule. Its backups stay.")
     ] = False,
@@ -261,10 +340,12 @@ def schedule(
     For example:
 
         decube backups schedule @daily -A
-        decube backups schedule "0 * * * *" -n shop --keep-last 24
+        decube backups schedule "0 * * * *" -n shop --keep-last 24 --verify-restore @weekly
         decube backups schedule -A
         decube backups schedule --off -n shop
     """
+    from msgspec import UNSET
+
     from decube.backups.types import Retention, ScheduleRequest
     from decube.cli.backups import printing
     from decube.cli.orchestrator.operations import api
@@ -274,16 +355,21 @@ def schedule(
         raise Invalid(f"the options --keep-* must be from 0 to {_KEEP_MAX}")
     if off and cron:
         raise Invalid("give either a schedule or --off")
-    if not cron and (keep, time_zone) != (Retention(), "UTC"):
-        raise Invalid("--time-zone and --keep-* need the schedule too, such as @daily")
+    if not cron and (keep, time_zone, verify_restore) != (Retention(), "UTC", ""):
+        raise Invalid(
+            "--time-zone, --keep-* and --verify-restore need the schedule too, such as @daily"
+        )
 
-    async def work(session: Session) -> "list[Schedule]":
+    async def work(session: Session) -> list[Schedule]:
         namespace = "" if all_namespaces else _namespace(session)
-        if cron or off:
-            spec = None if off else ScheduleRequest(cron=cron, time_zone=time_zone, keep=keep)
-            await api.call(
-                session, "DELETE" if off else "PUT", f"{namespace or '_'}/schedule", spec
+        path = f"{namespace or '_'}/schedule"
+        if off:
+            await api.call(session, "DELETE", path, None)
+        elif cron:
+            spec = ScheduleRequest(
+                cron=cron, time_zone=time_zone, keep=keep, verify_restore=verify_restore or UNSET
             )
+            await api.call(session, "PUT", path, spec)
         return await api.list_schedules(session, namespace)
 
     printing.print_schedules(cluster.run(work), output)
@@ -312,7 +398,7 @@ def password(
         restic -r /mnt/backups/backups/shop/volumes -p password snapshots
     """
     from decube.backups.repositories import repository_folder, repository_password
-    from decube.keyring.secret_file import parse_lines
+    from decube.config.secret_file import parse_lines
     from decube.kit.errors import system_reason
     from decube.kit.text import read_text
 
@@ -334,7 +420,7 @@ def _run(cluster: Cluster, action: str, request: object, output: str, *, wait: b
     from decube.cli.backups import printing
     from decube.cli.orchestrator.operations import api
 
-    async def work(session: Session) -> "AnyOperation":
+    async def work(session: Session) -> AnyOperation:
         started = await api.operation(session, "POST", f"{_namespace(session)}/{action}", request)
         return await api.wait(session, started) if wait else started
 
@@ -363,8 +449,15 @@ def _label(name: str) -> str:
     return name
 
 
+def _claim(name: str) -> str:
+    """Return a claim's name as it is, and that of a Compose volume as its claim's."""
+    from decube.applications.names import object_name
+
+    return name if re.fullmatch(r"[-.a-z0-9]*", name) else object_name(name)
+
+
 def _id(text: str) -> str:
-    from decube.backups.types import OPERATION_ID
+    from decube.operations.types import OPERATION_ID
 
     if not re.fullmatch(OPERATION_ID, text):
         raise Invalid(

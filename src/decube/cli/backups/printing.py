@@ -1,12 +1,11 @@
 """Prints backups, restores, verifications and schedules."""
 
-import sys
 from collections.abc import Sequence
 from datetime import datetime
 
 import msgspec
 
-from decube.backups.types import AnyOperation, Backup, Move, Restore, Schedule, Volume
+from decube.backups.types import AnyOperation, Backup, Move, Restore, Schedule, Verification, Volume
 from decube.cli.terminal.output import format_size, print_line, print_list, print_object
 from decube.cli.terminal.table import escape_controls, print_table
 from decube.kit.errors import DecubeError
@@ -40,8 +39,12 @@ def print_operation(operation: AnyOperation, output: str) -> None:
             print_line(f"{name + ':':<14}{escape_controls(value)}")
     if volumes := _volumes(operation):
         print_line("")
-        columns = ("VOLUME", "STATUS", "NODE", "FILES", "SIZE", "ADDED", "SNAPSHOT")
-        print_table(columns, [_volume_row(volume) for volume in volumes])
+        first = ("VOLUME", "STATUS", "NODE", "FILES", "SIZE")
+        if isinstance(operation, Backup):
+            columns = (*first, "ADDED", "SNAPSHOT", "PAUSE")
+            print_table(columns, [_volume_row(volume) for volume in volumes])
+        else:
+            print_table((*first, "SNAPSHOT"), [_restored_row(volume) for volume in volumes])
 
 
 def require_success(operations: Sequence[AnyOperation]) -> None:
@@ -56,18 +59,6 @@ def require_success(operations: Sequence[AnyOperation]) -> None:
             )
 
 
-def warn_about_own_disk(operations: Sequence[AnyOperation]) -> None:
-    """Say that backups in a server's data directory are lost with that machine."""
-    if servers := [
-        found.server for found in operations if isinstance(found, Backup) and found.server
-    ]:
-        print(
-            f"warning: backups are on the disk of the server {escape_controls(servers[0])}, and "
-            "are lost with it: set snapshot.location",
-            file=sys.stderr,
-        )
-
-
 def print_schedules(schedules: Sequence[Schedule], output: str) -> None:
     """Print schedules."""
     if output in ("json", "yaml"):
@@ -76,16 +67,17 @@ def print_schedules(schedules: Sequence[Schedule], output: str) -> None:
     rows = [
         [
             schedule.namespace or "(all)",
-            schedule.spec.cron,
+            "off" if schedule.is_off else schedule.spec.cron,
             schedule.spec.time_zone,
             ", ".join(
                 f"{n} {rule}" for rule, n in msgspec.structs.asdict(schedule.spec.keep).items()
             ),
             _time(schedule.fired_at if schedule.fired_at != schedule.set_at else None),
+            schedule.spec.verify_restore or "",
         ]
         for schedule in schedules
     ]
-    print_table(("NAMESPACE", "SCHEDULE", "TIME ZONE", "KEEPS", "LAST"), rows)
+    print_table(("NAMESPACE", "SCHEDULE", "TIME ZONE", "KEEPS", "LAST", "VERIFY RESTORE"), rows)
 
 
 def _fields(operation: AnyOperation) -> list[tuple[str, str]]:
@@ -93,16 +85,20 @@ def _fields(operation: AnyOperation) -> list[tuple[str, str]]:
         (type(operation).__name__, operation.id),
         ("Namespace", operation.namespace),
         ("Status", operation.phase),
+        ("Stalled", operation.stall if operation.is_active else ""),
         ("User", operation.user),
         ("Started", _time(operation.created_at)),
         ("Finished", _time(operation.finished_at)),
     ]
     if isinstance(operation, Backup):
-        server = f" on the server {operation.server}" if operation.server else ""
+        holder, _, origin = operation.server.partition(":")
+        server = f" on the server {origin or holder}" if holder else ""
+        server += f", read from the copy on {holder}" if origin else ""
         return [
             *fields,
             ("Schedule", operation.schedule),
             ("Location", operation.location + server),
+            ("Copies", ", ".join(operation.copies)),
             ("Objects", str(operation.objects or "")),
             ("Images", str(operation.images or "")),
             ("Verified", _time(operation.verified_at)),
@@ -113,10 +109,13 @@ def _fields(operation: AnyOperation) -> list[tuple[str, str]]:
             *fields,
             ("Volumes", ", ".join(sorted(operation.claims))),
             ("Nodes", f"from {operation.source} to {operation.target}"),
+            ("New kind", operation.new_kind),
             ("Backup", operation.backup),
             ("Step", operation.step),
         ]
     fields.append(("Backup", operation.request.backup))
+    if isinstance(operation, Verification) and operation.started:
+        fields.append(("Ready", f"{operation.started} workloads in a scratch copy"))
     if isinstance(operation, Restore):
         counts = (
             f"{operation.created} created, {operation.replaced} replaced, {operation.kept} kept"
@@ -137,6 +136,8 @@ def _row(operation: AnyOperation) -> list[str]:
     volumes = [volume for volume in _volumes(operation) if volume.state != "Excluded"]
     good = [volume for volume in volumes if volume.state in ("Saved", "Empty", "Restored")]
     kind, status = type(operation).__name__.lower(), str(operation.phase)
+    status += ", stalled" if operation.is_active and operation.stall else ""
+    status += ", cancelled" if operation.cancelled_by else ""
     if isinstance(operation, Backup):
         kind = "scheduled" if operation.schedule else "manual"
         status += ", damaged" if operation.damage else ""
@@ -156,6 +157,12 @@ def _row(operation: AnyOperation) -> list[str]:
 def _volume_row(volume: Volume) -> list[str]:
     figures = [str(volume.files), format_size(volume.size_bytes), format_size(volume.added_bytes)]
     figures = figures if volume.snapshot else ["", "", ""]
+    pause = f"{volume.pause_s:.2f} s" if volume.pause_s else "none" if volume.captured_at else ""
+    return [volume.name, volume.state, volume.node, *figures, volume.snapshot[:8], pause]
+
+
+def _restored_row(volume: Volume) -> list[str]:
+    figures = [str(volume.files), format_size(volume.size_bytes)] if volume.files else ["", ""]
     return [volume.name, volume.state, volume.node, *figures, volume.snapshot[:8]]
 
 

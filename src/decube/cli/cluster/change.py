@@ -169,5 +169,5 @@ def upgrade(
 def _local_user_name() -> str:
     try:
         return getpass.getuser()
-    except (OSError, KeyError):
+    except OSError, KeyError:
         return ""

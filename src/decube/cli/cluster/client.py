@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import stat
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
@@ -22,7 +23,7 @@ _SYSTEM_FILE: Final = Path("/etc/decube/cluster.yaml")
 _FAILED_HINT: Final = "read its log; `decube cluster status` on another machine shows the cluster"
 
 
-def find_manager(config: str, data_dir: Path | None) -> "ManagerClient":
+def find_manager(config: str, data_dir: Path | None) -> ManagerClient:
     """Return a client for the manager of a configuration file, a data directory, or the default.
 
     Raises `Unavailable` if none runs, and `Invalid` for a file that cannot be read.
@@ -33,7 +34,7 @@ def find_manager(config: str, data_dir: Path | None) -> "ManagerClient":
         for name in (MANAGER_DIRECTORY, SERVER_MANAGER_DIRECTORY):
             socket = directory / name / MANAGER_SOCKET
             try:
-                if socket.is_socket():
+                if stat.S_ISSOCK(socket.stat().st_mode):
                     return ManagerClient(socket)
             except PermissionError:
                 forbidden.append(directory)
@@ -55,9 +56,9 @@ def _candidate_data_directories(config: str, data_dir: Path | None) -> Iterator[
         if path.exists():
             yield _read_data_dir_setting(str(path))
     yield Path("data")
-    from decube.daemon import data_directory
+    from decube.config.data_path import choose_path
 
-    yield data_directory.choose_path(os.environ.get("DECUBE_NODE_DATA_DIR", ""), os.environ)
+    yield choose_path(os.environ.get("DECUBE_NODE_DATA_DIR", ""), os.environ)
 
 
 def _read_data_dir_setting(config: str) -> Path:
@@ -68,14 +69,14 @@ def _read_data_dir_setting(config: str) -> Path:
     try:
         return expand_home(Path(read_cluster_file(text, name).data_dir))
     except Invalid as error:
+        from decube.config.data_path import choose_path
         from decube.config.load import load
-        from decube.daemon import data_directory
 
         try:
             settings = load(file=Path(name), environment=os.environ).settings
         except DecubeError:
             raise error from None
-        return data_directory.choose_path(settings.node.data_dir, os.environ)
+        return choose_path(settings.node.data_dir, os.environ)
 
 
 def _manager_not_running_error(directories: str) -> Unavailable:
@@ -105,7 +106,7 @@ class ManagerClient:
         """Whether the manager is a part of `decube up`, so that its etcd has DeCube's data."""
         return self._path.parent.match(SERVER_MANAGER_DIRECTORY)
 
-    def with_timeout(self, timeout_s: float) -> "ManagerClient":
+    def with_timeout(self, timeout_s: float) -> ManagerClient:
         """Return a copy of this client with another timeout."""
         return ManagerClient(self._path, timeout_s)
 

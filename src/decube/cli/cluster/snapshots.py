@@ -15,12 +15,14 @@ from decube.cli.terminal.table import Columns, print_table
 from decube.kit.errors import Unavailable
 
 app = App(name="snapshot", version_flags=[])
-_BACKUPS = Columns(("SNAPSHOT", "CREATED", "REVISION", "SIZE", "VERIFIED", "LOCATION"), 4)
+_BACKUPS = Columns(("SNAPSHOT", "CREATED", "REVISION", "SIZE", "VERIFIED", "LOCATION", "KIND"), 4)
 
 
 @app.default
 def snapshot(*, manager: ManagerOptions = ManagerOptions(), output: Form = "table") -> None:
     """Back up the cluster now, from this machine's member. It needs no majority.
+
+    The backup stays until `decube cluster snapshot remove` deletes it.
 
     For example:
 
@@ -63,6 +65,7 @@ def list_snapshots(*, manager: ManagerOptions = ManagerOptions(), output: Form =
             format_size(backup["size_bytes"]),
             "yes" if backup["verified"] else "no",
             backup["location"],
+            "manual" if backup.get("manual") else "automatic",
         )
         for backup in backups
     ]
@@ -70,8 +73,34 @@ def list_snapshots(*, manager: ManagerOptions = ManagerOptions(), output: Form =
     if not rows:
         sys.stderr.write(
             "This machine has no backups: `decube cluster snapshot` creates one. Without "
-            "snapshot.location, each machine lists only its own.\n"
+            "a shared location, each machine lists only its own.\n"
         )
+
+
+@app.command
+def remove(
+    snapshot: Annotated[str, Parameter(help="The id that `decube cluster snapshot list` shows.")],
+    /,
+    *,
+    yes: Yes = False,
+    manager: ManagerOptions = ManagerOptions(),
+    output: Form = "table",
+) -> None:
+    """Delete a backup. Manual ones never expire by themselves.
+
+    For example:
+
+        decube cluster snapshot remove backup-20260131T120000000Z-1f2e3d4c
+    """
+    from urllib.parse import urlencode
+
+    confirm(f"delete the backup {snapshot}", yes=yes)
+    query = urlencode({"id": snapshot.removeprefix("snapshot/")})
+    removed = manager.connect().call("POST", f"/snapshots/remove?{query}", {})
+    if output == "table":
+        print_line(f"snapshot/{removed['id']} deleted")
+    else:
+        print_object(removed, output)
 
 
 def restore(

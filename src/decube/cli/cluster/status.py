@@ -78,8 +78,7 @@ def _describe_last_backup(cluster: dict[str, Any]) -> str:
     """Return when the newest backup was created, and whether backups fail."""
     unknown = "none yet" if cluster["healthy"] else "unknown while the cluster is unhealthy"
     newest: str = cluster["last_backup"] or unknown
-    # An older manager does not report it.
-    problem = cluster.get("backup_problem", "")
+    problem = cluster["backup_problem"]
     return f"failing: {problem} (newest: {newest})" if problem else newest
 
 

@@ -18,7 +18,7 @@ from decube.cli.dev.options import DevOptions
 from decube.cli.dev.processes import Child, Signals
 from decube.cli.dev.real_node import NODE_NAME, Obstacle, find_obstacle
 from decube.cli.dev.server import ServerPlan
-from decube.cli.orchestrator.connection import find_kubeconfig_in_data_dir
+from decube.cli.kubernetes.connection import find_kubeconfig_in_data_dir
 from decube.client.rest import RestClient
 from decube.client.routes import EXECUTORS, KUBERNETES_MOUNT
 from decube.daemon.data_directory import NODE_FILE
@@ -150,7 +150,7 @@ class DevCluster:
         executors = self.owner.call("GET", EXECUTORS)["executors"]
         return any(executor["name"] == self._executor_name for executor in executors)
 
-    def _try_real_node(self, earlier: "dict[str, Node]") -> None:
+    def _try_real_node(self, earlier: dict[str, Node]) -> None:
         """Start the real node. If that fails and the user has not demanded it, record why."""
         from decube.cli.dev.isolated_node import STOP_S_MAX, NodeDirectory, run_node
 
@@ -167,7 +167,7 @@ class DevCluster:
             self.has_real_node = False
             self.obstacle = Obstacle("containerd or the agent does not start", "--real shows why")
 
-    def _start_simulated_nodes(self, earlier: "dict[str, Node]") -> None:
+    def _start_simulated_nodes(self, earlier: dict[str, Node]) -> None:
         from decube.agent.simulation.cluster import run_simulated_nodes
         from decube.agent.simulation.nodes import SimulatedNodeTemplate, node_name
         from decube.cli.terminal.output import log_to_stderr
@@ -184,7 +184,7 @@ class DevCluster:
         self._start_child("simulation", simulate, grace_s=0.0)
         self._wait_for_nodes([node_name(template, index) for index in range(count)], earlier)
 
-    def _wait_for_nodes(self, names: list[str], earlier: "dict[str, Node]") -> None:
+    def _wait_for_nodes(self, names: list[str], earlier: dict[str, Node]) -> None:
         """Wait until nodes have reported in this run, and pods can be scheduled to them."""
 
         def are_ready() -> bool:
@@ -207,12 +207,12 @@ class DevCluster:
             if name not in used and (name == NODE_NAME or is_simulated(node)):
                 self.owner.call("DELETE", f"{_NODES}/{name}")
 
-    def _list_nodes(self) -> "list[Node]":
+    def _list_nodes(self) -> list[Node]:
         nodes: list[Node] = self.owner.call("GET", _NODES)["items"]
         return nodes
 
 
-def _accepts_pods(node: "Node") -> bool:
+def _accepts_pods(node: Node) -> bool:
     from decube.kube.nodes import ready_condition_status
 
     taints = {taint["key"].rpartition("/")[2] for taint in node.get("spec", {}).get("taints", ())}

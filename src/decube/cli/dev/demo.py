@@ -17,14 +17,14 @@ _NAME: Final = "hello"
 _LABELS: Final = {"app": _NAME}
 _DEPLOYMENTS: Final = f"{KUBERNETES_MOUNT}/apis/apps/v1/namespaces/default/deployments"
 _SERVICES: Final = f"{KUBERNETES_MOUNT}/api/v1/namespaces/default/services"
-_CONTAINER: "Final[Container]" = {
+_CONTAINER: Final[Container] = {
     "name": _NAME,
     "image": IMAGE,
     "env": [{"name": "GREETING", "value": "Hello"}],
     "ports": [{"name": "http", "containerPort": 8080}],
     "readinessProbe": {"tcpSocket": {"port": "http"}, "periodSeconds": 1},
 }
-_DEPLOYMENT: "Final[Deployment]" = {
+_DEPLOYMENT: Final[Deployment] = {
     "apiVersion": "apps/v1",
     "kind": "Deployment",
     "metadata": {"name": _NAME, "labels": _LABELS},
@@ -34,7 +34,7 @@ _DEPLOYMENT: "Final[Deployment]" = {
         "template": {"metadata": {"labels": _LABELS}, "spec": {"containers": [_CONTAINER]}},
     },
 }
-_SERVICE: "Final[Service]" = {
+_SERVICE: Final[Service] = {
     "apiVersion": "v1",
     "kind": "Service",
     "metadata": {"name": _NAME, "labels": _LABELS},
@@ -55,7 +55,7 @@ def install_demo(cluster: DevCluster) -> str:
     """
     if cluster.has_real_node:
         from decube.cli.dev.demo_image import build_demo_image
-        from decube.containers.image_import import import_image
+        from decube.cri.image_import import import_image
 
         asyncio.run(import_image(NODE_SOCKET, build_demo_image(IMAGE)))
     with suppress(AlreadyExists):

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from decube.containers.image_import import image_archive, tar_archive
+from decube.cri.image_import import image_archive, tar_archive
 from decube.kit.architecture import cpu_architecture
 from decube.kit.errors import Unavailable
 

@@ -125,7 +125,7 @@ def _main_process(path: Path) -> str:
     with suppress(FileNotFoundError), (path / _NAME).open() as marker:
         try:
             fcntl.lockf(marker, fcntl.LOCK_SH | fcntl.LOCK_NB)
-        except (BlockingIOError, PermissionError):
+        except BlockingIOError, PermissionError:
             return marker.read().strip()
     return ""
 

@@ -34,7 +34,13 @@ def run_executor(owner: RestClient, server: str, name: str, directory: Path) -> 
     """Run jobs as processes until SIGTERM. Raises `DecubeError`."""
     tree = ProcessTree()
     options = ExecutorOptions(
-        server=server, name=name, user=job_user(), data_dir=directory, grace_s=0.0
+        server=server,
+        name=name,
+        user=job_user(),
+        # The jobs of the server's own user can read all its secrets anyway.
+        isolation="job" if job_user() else "none",
+        data_dir=directory,
+        grace_s=0.0,
     )
     try:
         with lock_data_directory(options.directory(), options.job_user()):

@@ -24,10 +24,10 @@ from decube.cli.dev.directory import try_lock_directory
 from decube.cli.dev.processes import Child, Interrupted, Signals, block_signals
 from decube.cli.dev.real_node import NODE_NAME, NODE_SOCKET, RUNTIME_DIRECTORY, find_other_node
 from decube.cli.terminal.output import log_to_stderr
-from decube.containers.cgroups import remove_container_cgroups
-from decube.containers.managed_containerd import ManagedContainerd
-from decube.containers.pods_cgroup import remove_pods_limits
-from decube.containers.types import CNI_CONFIG_DIRECTORY, CONTAINERD_SOCKET
+from decube.cri.cgroups import remove_container_cgroups
+from decube.cri.managed_containerd import ManagedContainerd
+from decube.cri.pods_cgroup import remove_pods_limits
+from decube.cri.types import CNI_CONFIG_DIRECTORY, CONTAINERD_SOCKET
 from decube.kit.errors import Conflict, DecubeError, Unavailable, system_reason
 from decube.kit.process.interpreter import python_command
 from decube.kit.process.libc import LIBC, check_libc_result

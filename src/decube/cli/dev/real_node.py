@@ -65,7 +65,7 @@ def find_obstacle() -> Obstacle | None:
 def find_other_node() -> str:
     """Return what shows that an agent or a kubelet has this machine, "" if nothing does."""
     from decube.agent.network.cni_config import BRIDGE, CNI_CONFIG_FILE
-    from decube.containers.containerd_paths import MACHINE_PATHS, OWN_PATHS
+    from decube.cri.containerd_paths import MACHINE_PATHS, OWN_PATHS
 
     layout = Layout()
     networks = (paths.cni / CNI_CONFIG_FILE for paths in (OWN_PATHS, MACHINE_PATHS))
@@ -86,7 +86,7 @@ def find_other_node() -> str:
 
 def _find_missing_requirement() -> Obstacle | None:
     from decube.agent.preflight import find_cgroup_problem
-    from decube.containers.managed_containerd import cni_plugin_directories
+    from decube.cri.managed_containerd import cni_plugin_directories
 
     missing = [program for program in _PROGRAMS if shutil.which(program) is None]
     if not any((directory / "bridge").exists() for directory in cni_plugin_directories()):

@@ -11,7 +11,9 @@ from typing import TYPE_CHECKING
 
 from decube.cli.dev.directory import default_directory
 from decube.cli.server.start import StartupOptions, parse_simple_options
-from decube.daemon.data_directory import LOCK_FILE, NODE_FILE, SYSTEM_DIRECTORY
+from decube.config.changed_defaults import as_in_directory
+from decube.config.data_path import SYSTEM_DIRECTORY
+from decube.daemon.data_directory import LOCK_FILE, NODE_FILE
 from decube.daemon.health.client import query_health
 from decube.doctor.target import Target
 from decube.installation.local_server import LocalServer
@@ -50,8 +52,10 @@ def find_target(
         if target.server is None:
             return target
         startup, environment = _startup_of_server(target.server.directory, config)
+        directory = target.server.directory
         target = replace(target, environment=environment, config_file=startup.config)
-        return replace(target, loaded=startup.load(environment))
+        loaded = as_in_directory(startup.load(environment), directory)
+        return replace(target, loaded=loaded)
     except Invalid as error:
         return replace(target, configuration_error=error.message)
 
@@ -85,7 +89,10 @@ def _with_installation(target: Target, installation: Installation) -> Target:
 
 
 def _with_installed_settings(target: Target, installation: Installation) -> Target:
-    loaded = load_server_settings(target.layout, installation) if target.server else None
+    loaded = None
+    if target.server:
+        loaded = load_server_settings(target.layout, installation)
+        loaded = as_in_directory(loaded, target.server.directory)
     return replace(target, environment=read_service_environment(target.layout), loaded=loaded)
 
 
@@ -115,8 +122,7 @@ def _startup_of_server(
             environment = dict(word.split("=", 1) for word in _read_words(process / "environ"))
             startup = parse_simple_options(arguments[arguments.index("up") + 1 :])
             if startup is not None:
-                has_no_file = "--config" in startup.empty_options
-                file = None if has_no_file else startup.config or environment.get("DECUBE_CONFIG")
+                file = startup.config or environment.get("DECUBE_CONFIG")
                 path = (process / "cwd").readlink() / file if file else None
                 return StartupOptions(path, startup.options, startup.assignments), environment
     return StartupOptions(config), dict(os.environ)

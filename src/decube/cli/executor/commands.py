@@ -15,6 +15,7 @@ from decube.cli.terminal.output import print_line, print_object
 
 app = App(name="executor", help="Run jobs on this machine for a server.", version_flags=[])
 app.command("decube.cli.executor.listing:list_executors", name="list")
+app.command("decube.cli.executor.listing:remove_executors", name="remove")
 app.command("decube.cli.executor.labels:app", name="labels")
 
 
@@ -68,8 +69,12 @@ Socket = Annotated[
     ALLOW_EMPTY,
 ]
 Isolation = Annotated[
-    Literal["namespace", "none"] | None,
-    Parameter(help="With none, the jobs of a team run as --user, and it serves no other."),
+    Literal["job", "namespace", "none"] | None,
+    Parameter(
+        help="job (the default) keeps secrets from all other jobs; with namespace, global jobs "
+        "share /tmp and a home; with none, jobs read each other's secrets, and it serves at most "
+        "one team."
+    ),
 ]
 Network = Annotated[
     Literal["pod", "host"],

@@ -1,6 +1,9 @@
-"""`decube executor list`: prints the connected executors."""
+"""`decube executor list` and `remove`: the executors that the cluster knows."""
 
-from typing import Final
+from functools import partial
+from typing import Annotated, Final
+
+from cyclopts import Parameter
 
 from decube.cli.jobs.client import job_client
 from decube.cli.options import Output, Server
@@ -34,13 +37,35 @@ EXECUTOR: Final = RestResource(
 )
 
 
-def list_executors(*, server: Server = Server(), output: Output = "table") -> None:
+def list_executors(
+    *,
+    absent: Annotated[
+        bool, Parameter(negative=(), help="List those that are down or gone instead.")
+    ] = False,
+    server: Server = Server(),
+    output: Output = "table",
+) -> None:
     """List the connected executors, with their running jobs, capacity and namespaces.
 
     For example:
 
         decube executor list
-        decube executor list -o json
+        decube executor list --absent -o json
     """
-    executors = job_client(server).call("GET", EXECUTOR.route)["executors"]
+    query = {"absent": "true"} if absent else {}
+    executors = job_client(server).call("GET", EXECUTOR.route, query=query)["executors"]
     EXECUTOR.print_listing(Listing(executors), output)
+
+
+def remove_executors(*names: str, server: Server = Server(), output: Output = "table") -> None:
+    """Forget executors that are gone, so that fan-outs no longer wait for them.
+
+    Their tokens stay valid, and one that connects again is known again.
+
+    For example:
+
+        decube executor remove web-2
+    """
+    client = job_client(server)
+    delete = partial(EXECUTOR.delete, client)
+    EXECUTOR.delete_each(EXECUTOR.parse_all(names), delete, ignore_not_found=False, output=output)

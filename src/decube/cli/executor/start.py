@@ -71,7 +71,7 @@ _OPTIONS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
     "--network": ("network", _choice_parser("pod", "host")),
     "--count": ("count", int),
     "--user": ("user", str),
-    "--isolation": ("isolation", _choice_parser("namespace", "none")),
+    "--isolation": ("isolation", _choice_parser("job", "namespace", "none")),
     "--data-dir": ("data_dir", parse_path),
     "--grace": ("grace_s", lambda text: parse_duration(text).seconds),
     "--config": ("config", parse_path),

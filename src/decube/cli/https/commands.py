@@ -11,14 +11,13 @@ from decube.cli.https import settings
 from decube.cli.https.status import (
     INGRESSES,
     SETTINGS_PATH,
-    CertificateStatus,
     problem_of,
     read_certificates,
     read_directory_in_use,
 )
+from decube.cli.kubernetes.options import Cluster, Session, WaitingCluster
 from decube.cli.options import ObjectOutput
 from decube.cli.orchestrator.apply import get_or_none
-from decube.cli.orchestrator.options import Cluster, Session, WaitingCluster
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import print_table
@@ -61,6 +60,7 @@ def enable(
     self_check: Annotated[
         bool, Parameter(help="Before an order, check DNS and port 80 of each host.")
     ] = True,
+    dns: settings.DnsOptions = settings.DnsOptions(),
     cluster: Cluster = Cluster(),
     output: ObjectOutput = "table",
 ) -> None:
@@ -76,7 +76,7 @@ def enable(
     if bool(eab_key_id) != bool(eab_key_file):
         raise Invalid("--eab-key-id and --eab-key-file need each other", field="eab-key-id")
     chosen = msgspec.structs.replace(
-        settings.new_settings(directory, email, trust),
+        dns.add_to(settings.new_settings(directory, email, trust)),
         eab_key_id=eab_key_id,
         eab_hmac_key=settings.read_eab_key(eab_key_file) if eab_key_file else "",
         self_check=self_check,
@@ -120,17 +120,16 @@ def status(*, cluster: Cluster = Cluster(), output: ObjectOutput = "table") -> N
         decube https status -n shop -o json
     """
 
-    async def work(session: Session) -> tuple[str | None, list[CertificateStatus]]:
+    async def work(session: Session) -> tuple[str | None, list[https.CertificateStatus]]:
         try:
-            ingresses, _ = await session.api.list(INGRESSES, {}, cluster.namespace)
+            found = await read_certificates(session.api, cluster.namespace)
         except Denied:
-            ingresses, _ = await session.api.list(INGRESSES, {}, session.namespace)
-        found = [item for obj in ingresses for item in await read_certificates(session.api, obj)]
+            found = await read_certificates(session.api, session.namespace)
         return await read_directory_in_use(session.api), found
 
     directory, found = cluster.run(work)
     if output in ("json", "yaml"):
-        items = [item._asdict() for item in found]
+        items = msgspec.to_builtins(found)
         print_object({"directory": directory, "certificates": items}, output)
         return
     if directory is not None:
@@ -228,7 +227,7 @@ async def _delete(session: Session, path: str) -> bool:
     return True
 
 
-async def _apply_web_ingress(session: Session, ingress: "Object") -> None:
+async def _apply_web_ingress(session: Session, ingress: Object) -> None:
     try:
         await session.api.patch(INGRESSES, https.NAMESPACE, https.WEB_INGRESS, ingress)
     except NotFound:
@@ -253,7 +252,8 @@ async def _wait_until_published(session: Session, host: str, timeout_s: float) -
         if problem and problem.reason == https.NOT_PUBLISHED and not is_routed:
             await _delete(session, _WEB_PATH)
             raise Invalid(f"cannot publish the web page: {problem.message}", hint=problem.next_step)
-        (certificate,) = await read_certificates(session.api, ingress)
+        certificates = await read_certificates(session.api, https.NAMESPACE)
+        (certificate,) = (found for found in certificates if found.ingress == https.WEB_INGRESS)
         if is_routed and certificate.expires and not problem:
             return
         if clock.monotonic_s() >= deadline_s:

@@ -3,11 +3,14 @@
 import base64
 import re
 import ssl
+from dataclasses import dataclass
+from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Annotated, Final
 from urllib.parse import urlsplit
 
 import msgspec
+from cyclopts import Parameter
 
 from decube.cli.https.status import SECRETS
 from decube.kit.clock import SystemClock
@@ -42,7 +45,7 @@ def terms_url(directory: str) -> str:
     return "https://letsencrypt.org/repository/" if directory in DIRECTORIES.values() else directory
 
 
-async def store_settings(api: "KubernetesClient", settings: https.AcmeSettings) -> None:
+async def store_settings(api: KubernetesClient, settings: https.AcmeSettings) -> None:
     """Replace the cluster's settings, and keep its account. Raises `DecubeError`."""
     data = {https.SETTINGS_KEY: base64.b64encode(msgspec.json.encode(settings)).decode()}
     try:
@@ -103,6 +106,65 @@ def read_eab_key(file: Path) -> str:
     if not re.fullmatch(r"[A-Za-z0-9_-]{16,1024}", key) or len(key) % 4 == 1:
         raise Invalid(f"{file} must have only the CA's HMAC key, in base64", field="eab-key-file")
     return key
+
+
+@Parameter(name="*", negative=(), group="DNS-01, for wildcards and closed ports")
+@dataclass(frozen=True, kw_only=True)
+class DnsOptions:
+    """Where the servers may create the TXT records that prove names."""
+
+    dns_provider: Annotated[
+        str, Parameter(help="A provider of Lexicon, such as cloudflare, hetzner or ddns.")
+    ] = ""
+    dns_zone: Annotated[
+        tuple[str, ...], Parameter(help="A zone at that provider. Can be repeated.")
+    ] = ()
+    dns_credentials: Annotated[
+        Path | None, Parameter(help="A file with lines such as auth_token=VALUE.")
+    ] = None
+
+    def add_to(self, settings: https.AcmeSettings) -> https.AcmeSettings:
+        """Return the settings with these options. Raises `Invalid`."""
+        if self == DnsOptions():
+            return settings
+        if not (self.dns_provider and self.dns_zone and self.dns_credentials):
+            raise Invalid("--dns-provider, --dns-zone and --dns-credentials need each other")
+        return msgspec.structs.replace(
+            settings,
+            dns_provider=_read_provider(self.dns_provider),
+            dns_zones=tuple(map(_read_zone, self.dns_zone)),
+            dns_options=_read_credentials(self.dns_credentials),
+        )
+
+
+def _read_provider(name: str) -> str:
+    # The client package has no Lexicon. Then the first order reports an unknown name.
+    library = find_spec("lexicon")
+    folder = library and library.origin and Path(library.origin).with_name("_private") / "providers"
+    is_valid = re.fullmatch(r"[a-z][a-z0-9]{0,40}", name) and name not in ("auto", "localzone")
+    if not is_valid or (folder and not (folder / f"{name}.py").exists()):
+        hint = "see `decube manual https#wildcards`"
+        raise Invalid(f'"{name[:80]}" is no DNS provider', field="dns-provider", hint=hint)
+    return name
+
+
+def _read_zone(text: str) -> str:
+    zone = text.lower().removesuffix(".")
+    if not re.fullmatch(r"(?=.{1,230}$)[a-z0-9-]+(\.[a-z0-9-]+)*", zone):
+        raise Invalid(f'"{text[:80]}" is not a zone like example.com', field="dns-zone")
+    return zone
+
+
+def _read_credentials(file: Path) -> dict[str, str]:
+    options = {}
+    for number, line in enumerate(map(str.strip, _read(file).splitlines()), 1):
+        if match := re.fullmatch(r"(?:--)?([A-Za-z][\w-]*)\s*=\s*(\S.*)", line):
+            options[match[1].lower().replace("-", "_")] = match[2].strip("\"'")
+        elif line and not line.startswith("#"):
+            raise Invalid(f"line {number} of {file} is not NAME=VALUE", field="dns-credentials")
+    if not options:
+        raise Invalid(f"{file} has no line such as auth_token=VALUE", field="dns-credentials")
+    return options
 
 
 def _read(file: Path) -> str:

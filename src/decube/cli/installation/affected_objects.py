@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from decube.cli.orchestrator.options import Cluster, Session
+from decube.cli.kubernetes.options import Cluster, Session
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import escape_controls
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
@@ -56,13 +56,13 @@ def _installed_kubeconfig(layout: Layout) -> Path | None:
     return kubeconfig if os.access(kubeconfig, os.R_OK) else None
 
 
-async def _list_affected_objects(session: Session) -> "list[AffectedObject]":
+async def _list_affected_objects(session: Session) -> list[AffectedObject]:
     from decube.orchestrator.migrations.preview import list_affected_objects
 
     return await list_affected_objects(session.api, SystemClock().now())
 
 
-def _list_affected_roles(client: RestClient) -> "list[AffectedObject]":
+def _list_affected_roles(client: RestClient) -> list[AffectedObject]:
     """Return what a server without the orchestrator will list as problems."""
     from decube.access.authorization import empty_selectors
     from decube.cli.access.policies import list_rbac_objects
@@ -76,7 +76,7 @@ def _list_affected_roles(client: RestClient) -> "list[AffectedObject]":
     ]
 
 
-def _announce(affected: "list[AffectedObject]", announce: Callable[[str], None]) -> None:
+def _announce(affected: list[AffectedObject], announce: Callable[[str], None]) -> None:
     for entry in affected:
         announce(escape_controls(f"{entry.object} {entry.message}"))
         announce(escape_controls(f"    after the upgrade: {entry.remedy or 'nothing to do'}"))

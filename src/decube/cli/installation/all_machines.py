@@ -13,11 +13,12 @@ from decube.cli.installation.machine_plan import PlanCommand, PlanOptions
 from decube.cli.terminal.errors import translate_file_error
 from decube.cli.terminal.output import format_size, print_line, print_object
 from decube.kit.errors import Invalid
+from decube.kit.presence import path_exists
 
 if TYPE_CHECKING:
-    from decube.cli.orchestrator.options import Cluster, Session
+    from decube.cli.kubernetes.options import Cluster, Session
     from decube.installation.upgrade.preparation import UpgradeOptions
-    from decube.machine_plans.types import ReleaseFile
+    from decube.machine_updates.types import ReleaseFile
 
 _BATCH_SIZE: Final = 5
 
@@ -35,16 +36,16 @@ class AllMachines(PlanOptions):
 
 def upgrade_all(
     plan: AllMachines,
-    options: "UpgradeOptions",
+    options: UpgradeOptions,
     more_files: Sequence[Path],
-    cluster: "Cluster",
+    cluster: Cluster,
     output: str,
     *,
     rollback: bool,
 ) -> int:
     """Start a plan, or act on the existing one, and return the exit code."""
     from decube.installation.updater.offer import describe_files
-    from decube.machine_plans.types import PlanRequest, Work
+    from decube.machine_updates.types import PlanRequest, Work
 
     paths = [] if options.file is None else [options.file, *more_files]
     is_new_plan = bool(paths) or rollback
@@ -59,7 +60,7 @@ def upgrade_all(
         dry_run=options.dry_run,
     )
 
-    async def work(session: "Session") -> int:
+    async def work(session: Session) -> int:
         command = PlanCommand(session.api, output)
         if not is_new_plan:
             return await command.run_existing(plan, is_reboot=False)
@@ -68,7 +69,7 @@ def upgrade_all(
     return cluster.run(work)
 
 
-def _validate(plan: AllMachines, options: "UpgradeOptions", *, is_new_plan: bool) -> None:
+def _validate(plan: AllMachines, options: UpgradeOptions, *, is_new_plan: bool) -> None:
     if not plan.all:
         raise Invalid("several files, and the options for all machines, need --all", field="all")
     plan.validate(is_new_plan=is_new_plan)
@@ -85,7 +86,7 @@ def _validate(plan: AllMachines, options: "UpgradeOptions", *, is_new_plan: bool
 
 
 async def _upload(
-    command: PlanCommand, paths: Sequence[Path], files: "Sequence[ReleaseFile]"
+    command: PlanCommand, paths: Sequence[Path], files: Sequence[ReleaseFile]
 ) -> None:
     from decube.client.http_client import Request
     from decube.client.kubernetes.errors import error_from_response
@@ -117,7 +118,7 @@ def create_key_files(file: Path, output: str, *, dry_run: bool) -> int:
     secret, public = create_key_pair()
     public_file, key = Path(f"{file}.pub"), public.decode().split()[-1]
     for path in (file, public_file):
-        if path.exists():
+        if path_exists(path):
             raise Invalid(f"{path} exists", hint="machines may trust that key: choose another name")
     try:
         create_file(file, secret)

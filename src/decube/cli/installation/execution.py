@@ -30,13 +30,23 @@ def changing_machine(command: str, without_systemd: str) -> Iterator[Layout]:
 
 def execute_plan(layout: Layout, plan: Plan, output: str, *, dry_run: bool) -> None:
     """Apply a plan, and print how to use the installation. A dry run prints the steps."""
+    print_result(layout, plan, apply_plan(plan, output, dry_run=dry_run), output)
+
+
+def apply_plan(plan: Plan, output: str, *, dry_run: bool) -> dict[str, Any]:
+    """Apply a plan, and return the fields that describe it in JSON."""
     for warning in plan.warnings:
         report(f"warning: {warning.problem}", warning.remedy)
     result = execute_steps(plan.steps, output, dry_run=dry_run)
     installation = plan.installation
     result |= {"name": installation.name, "host": installation.host, "roles": [*installation.roles]}
     result["warnings"] = [str(warning) for warning in plan.warnings]
-    if not dry_run:
+    return result
+
+
+def print_result(layout: Layout, plan: Plan, result: dict[str, Any], output: str) -> None:
+    """Print the result of `apply_plan`, with how to use the installation."""
+    if not (dry_run := result["dry_run"]):
         result |= summarize(layout, plan)
     if output != "table":
         print_object(result, output)

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 from cyclopts import App, Parameter
 
@@ -13,15 +13,10 @@ from decube.cli.installation.options import (
     Name,
     PublicIp,
     ReleaseKeys,
+    RestoreOptions,
     TrustKeys,
 )
 from decube.cli.options import ObjectOutput
-from decube.cli.terminal.errors import report
-from decube.kit.errors import DecubeError, Invalid
-from decube.kit.text import count_of
-
-if TYPE_CHECKING:
-    from decube.installation.server_data import Restore
 
 _WITHOUT_SYSTEMD: Final = """\
 let your service manager run these two as root, and restart them when they exit:
@@ -29,30 +24,6 @@ let your service manager run these two as root, and restart them when they exit:
       --set api.rest.address=:8080 --set orchestrator.address=:6443
     decube executor start --user nobody --server unix:/var/lib/decube/rest.sock"""
 app = App(name="install", version_flags=[])
-
-
-@Parameter(name="*", group="Restore a lost installation")
-@dataclass(frozen=True, kw_only=True)
-class RestoreOptions:
-    """The snapshot from which an installation starts."""
-
-    restore: Annotated[
-        str,
-        Parameter(
-            help="LOCATION, or LOCATION/ID or LOCATION/NAME: a directory, s3://, gs:// or az://. "
-            "Without an id or name, the newest snapshot."
-        ),
-    ] = ""
-    secret_file: Annotated[
-        Path | None,
-        Parameter(
-            help="The file with the cluster secret. Without --restore, a new cluster gets it, "
-            "and can read the backups of the old one."
-        ),
-    ] = None
-    identity_file: Annotated[
-        Path | None, Parameter(help="The age identity that decrypts the snapshot.")
-    ] = None
 
 
 @Parameter(name="*", group="Virtual addresses on a local network")
@@ -109,6 +80,9 @@ def install(
     to apply a change of /etc/decube/config.yaml. On any server, --host changes
     its address. It needs root.
 
+    After a total loss, --restore brings back the store, the volumes and the
+    images, and ends when the applications respond. Repeat it to continue.
+
     For example:
 
         decube install
@@ -129,8 +103,9 @@ def install(
     from decube.keyring.sources import read_secret_lines
 
     given = read_options(config, dict(map(split_set_option, assignments)) | virtual.as_settings())
-    restore, file = _prepare_restore(snapshot), snapshot.secret_file
-    secrets = read_secret_lines(file) if file and not restore else None
+    snapshot.validate()
+    file = snapshot.secret_file
+    secrets = read_secret_lines(file) if file and not snapshot.restore else None
     identity = Identity(
         name=name,
         host=host,
@@ -140,43 +115,10 @@ def install(
         trusted_keys=read_trust_options(trust_keys),
     )
     with changing_machine("install", _WITHOUT_SYSTEMD) as layout:
-        plan = plan_install(layout, identity, given, restore, report_wait, secrets)
-        execute_plan(layout, plan, output, dry_run=dry_run)
+        if snapshot.restore:
+            from decube.cli.installation.restore import restore_installation
 
-
-def _prepare_restore(snapshot: RestoreOptions) -> "Restore | None":
-    if not snapshot.restore:
-        if snapshot.identity_file:
-            raise Invalid("--identity-file goes with --restore", field="restore")
-        return None
-    import os
-
-    from decube.cli.snapshots.options import OfflineOptions
-    from decube.cli.snapshots.restore import restore_without_server
-    from decube.installation.layout import Layout
-    from decube.installation.server_data import Restore
-    from decube.installation.server_settings import read_service_environment
-
-    def restore_into(directory: Path) -> None:
-        # The server's credentials for its bucket also serve here.
-        os.environ.update(read_service_environment(Layout()) | dict(os.environ))
-        options = OfflineOptions(
-            source=snapshot.restore,
-            data_dir=directory,
-            identity_file=snapshot.identity_file,
-            secret_file=(snapshot.secret_file,) if snapshot.secret_file else (),
-        )
-        try:
-            result = restore_without_server(options)
-        except DecubeError as error:
-            hint = str(error.details.get("hint", "")).replace("--from ", "--restore ")
-            error.details = {**error.details, "hint": hint}
-            raise
-        report(f"restored the snapshot {result['snapshot']}, with {result['keys']} keys")
-        if tokens := result.get("tokens"):
-            report(
-                f"the snapshot brought back {count_of(len(tokens), 'token')}",
-                "`decube access tokens list` shows them",
-            )
-
-    return Restore(snapshot.restore, restore_into)
+            restore_installation(layout, identity, given, snapshot, output, dry_run=dry_run)
+        else:
+            plan = plan_install(layout, identity, given, None, report_wait, secrets)
+            execute_plan(layout, plan, output, dry_run=dry_run)

@@ -17,6 +17,7 @@ from decube.cli.installation.options import (
 from decube.cli.options import ObjectOutput
 from decube.cli.terminal.inputs import read_input
 from decube.kit.errors import Invalid, system_reason
+from decube.kit.presence import path_exists
 from decube.kit.text import decode
 
 _RUN: Final = "let your service manager run this as root, and restart it when it exits:\n    "
@@ -93,7 +94,7 @@ def join(
         trusted_keys=read_trust_options(trust_keys),
     )
     has_only_address = not (token or token_file) and role == "node" and identity == Identity()
-    follows = has_only_address and Layout().record.exists()
+    follows = has_only_address and path_exists(Layout().record)
     token = "" if follows else _read_token(token, token_file)
     with changing_machine("join", _WITHOUT_SYSTEMD[role].format(address=address)) as layout:
         if follows:

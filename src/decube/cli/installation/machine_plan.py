@@ -6,7 +6,7 @@ The cluster runs the plan. A command only shows it, so it may end at any time.
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated, Final
 
 from cyclopts import Parameter
 
@@ -14,13 +14,14 @@ from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import escape_controls, print_table
 from decube.kit.errors import Conflict, Invalid, NotFound, Unimplemented
-from decube.machine_plans import PLAN_PATH
+from decube.machine_updates import PLAN_PATH
+lazy from decube.cli.operations.following import follow_operation
+lazy from decube.machine_updates.operations import status_of_plan
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.machine_plans.types import Machine, Plan, PlanRequest
+    from decube.machine_updates.types import Machine, Plan, PlanRequest
 
-T = TypeVar("T")
 _POLL_S: Final = 1.0
 _ATTEMPTS: Final = 10
 _OUTAGE_S: Final = 600.0
@@ -55,7 +56,7 @@ class PlanOptions:
 
     def validate(self, *, is_new_plan: bool) -> None:
         """Raise `Invalid` for options that exclude each other."""
-        from decube.machine_plans.types import MACHINES_MAX
+        from decube.machine_updates.types import MACHINES_MAX
 
         if self.status + self.resume + self.cancel + is_new_plan > 1:
             raise Invalid("give only one of --status, --resume, --cancel and a new plan")
@@ -69,14 +70,14 @@ class PlanOptions:
 class PlanCommand:
     """Calls the API of plans, and prints their progress. Its methods return the exit code."""
 
-    def __init__(self, api: "KubernetesClient", output: str) -> None:
+    def __init__(self, api: KubernetesClient, output: str) -> None:
         self.api = api
         self._output = output
         self.announce = print_line if output == "table" else report
         self._shown: dict[str, str] = {}
 
     async def run_new(
-        self, request: "PlanRequest", upload: Callable[[], Awaitable[None]] | None = None
+        self, request: PlanRequest, upload: Callable[[], Awaitable[None]] | None = None
     ) -> int:
         """Create a plan, let `upload` send its files, and follow it."""
         plan = await self._call("POST", "", request)
@@ -107,7 +108,7 @@ class PlanCommand:
             raise Conflict(f"{plan.created_by} has not finished the upload", hint=hint)
         return await self._follow(plan)
 
-    async def repeat(self, request: Callable[[], Awaitable[T]], attempts: int = _ATTEMPTS) -> T:
+    async def repeat[T](self, request: Callable[[], Awaitable[T]], attempts: int = _ATTEMPTS) -> T:
         """Repeat a request while the servers restart."""
         from decube.client.kubernetes.errors import TRANSIENT_ERRORS
 
@@ -118,10 +119,10 @@ class PlanCommand:
                 await asyncio.sleep(_POLL_S)
         return await request()
 
-    async def _call(self, method: str, suffix: str, body: object = None) -> "Plan":
+    async def _call(self, method: str, suffix: str, body: object = None) -> Plan:
         import msgspec
 
-        from decube.machine_plans.types import Plan
+        from decube.machine_updates.types import Plan
 
         try:
             return msgspec.convert(await self.api.call(method, PLAN_PATH + suffix, body), Plan)
@@ -129,19 +130,25 @@ class PlanCommand:
             if error.details.get("resource"):
                 raise NotFound(error.message, hint="") from error
             raise Unimplemented(
-                "this server is too old to upgrade or reboot all machines",
-                hint="upgrade each machine by itself once; see `decube manual upgrade`",
+                "this API server cannot upgrade or reboot all machines",
+                hint="select a server of DeCube; see `decube manual upgrade`",
             ) from error
 
-    async def _follow(self, plan: "Plan") -> int:
+    async def _follow(self, plan: Plan) -> int:
         plan_id, attempts = plan.id, int((plan.work.timeout_s + _OUTAGE_S) / _POLL_S)
+
+        async def read_next() -> Plan:
+            await asyncio.sleep(_POLL_S)
+            # The reboot of the only server can outlast the outages that other operations allow.
+            current = await self.repeat(lambda: self._call("GET", ""), attempts)
+            if current.id != plan_id:
+                raise Conflict(f"{current.created_by} has replaced the plan", hint="")
+            self._print_news(current)
+            return current
+
         try:
-            while plan.state == "running":
-                self._print_news(plan)
-                await asyncio.sleep(_POLL_S)
-                plan = await self.repeat(lambda: self._call("GET", ""), attempts)
-                if plan.id != plan_id:
-                    raise Conflict(f"{plan.created_by} has replaced the plan", hint="")
+            self._print_news(plan)
+            plan = await follow_operation(plan, read_next, status_of_plan, title=plan.work.action)
         except asyncio.CancelledError:
             report("the plan continues", f"`{plan.command} --resume` follows it, --cancel ends it")
             raise
@@ -151,7 +158,9 @@ class PlanCommand:
         report(f"the {plan.work.action} is {plan.state}: {plan.reason}", _next_step(plan))
         return _NOT_COMPLETED
 
-    def _print_news(self, plan: "Plan") -> None:
+    def _print_news(self, plan: Plan) -> None:
+        if plan.state != "running":
+            return
         finished = sum(machine.outcome != "pending" for machine in plan.machines)
         for machine in plan.machines:
             line = machine.message.partition("\n")[0]
@@ -160,7 +169,7 @@ class PlanCommand:
                 news = f"[{finished}/{len(plan.machines)}] {machine.name}: {line}"
                 self.announce(escape_controls(news))
 
-    def _print_plan(self, plan: "Plan") -> None:
+    def _print_plan(self, plan: Plan) -> None:
         summary = summarize(plan)
         if self._output != "table":
             print_object(summary, self._output)
@@ -179,7 +188,7 @@ class PlanCommand:
         print_line(escape_controls(f"plan {plan.id}, {what}: {plan.state}{reason}"))
 
 
-def summarize(plan: "Plan") -> dict[str, object]:
+def summarize(plan: Plan) -> dict[str, object]:
     """Return a plan for `-o json`."""
     machines = [
         {
@@ -203,11 +212,11 @@ def summarize(plan: "Plan") -> dict[str, object]:
     }
 
 
-def _role(machine: "Machine") -> str:
+def _role(machine: Machine) -> str:
     return "server" if machine.is_server else "node" if machine.is_node else "executor"
 
 
-def _state_of(plan: "Plan", machine: "Machine") -> str:
+def _state_of(plan: Plan, machine: Machine) -> str:
     if machine.activity == "failed":
         return "failed"
     if machine.is_busy and machine.outcome == "pending" and plan.state == "running":
@@ -215,17 +224,17 @@ def _state_of(plan: "Plan", machine: "Machine") -> str:
     return machine.outcome
 
 
-def _describe_batches(plan: "Plan") -> str:
+def _describe_batches(plan: Plan) -> str:
     from decube.kit.text import join_abbreviated
-    from decube.machine_plans.progress import remaining_batches
+    from decube.machine_updates.progress import remaining_batches
 
-    def names(batch: "Sequence[Machine]") -> str:
+    def names(batch: Sequence[Machine]) -> str:
         return " + ".join(machine.name for machine in batch)
 
     return join_abbreviated([names(batch) for batch in remaining_batches(plan)], 20, ", then ")
 
 
-def _next_step(plan: "Plan") -> str:
+def _next_step(plan: Plan) -> str:
     if plan.state != "stopped":
         return ""
     step = f"after a fix, `{plan.command} --resume` continues; --skip NAME leaves a machine out"

@@ -1,8 +1,12 @@
 """The options that the commands of an installation share."""
 
+from dataclasses import dataclass
+from pathlib import Path
 from typing import Annotated, Literal
 
 from cyclopts import Parameter
+
+from decube.kit.errors import Invalid
 
 Name = Annotated[
     str, Parameter(help="The name of this machine in the cluster; by default its host name.")
@@ -47,3 +51,41 @@ ReleaseKeys = Annotated[
         negative=(),
     ),
 ]
+
+
+@Parameter(name="*", group="Restore a lost installation")
+@dataclass(frozen=True, kw_only=True)
+class RestoreOptions:
+    """The snapshot from which an installation starts."""
+
+    restore: Annotated[
+        str,
+        Parameter(
+            help="LOCATION, or LOCATION/ID or LOCATION/NAME: a directory, s3://, gs:// or az://. "
+            "Without an id or name, the newest snapshot."
+        ),
+    ] = ""
+    secret_file: Annotated[
+        Path | None,
+        Parameter(
+            help="The file with the cluster secret. Without --restore, a new cluster gets it, "
+            "and can read the backups of the old one."
+        ),
+    ] = None
+    credentials_file: Annotated[
+        Path | None,
+        Parameter(
+            allow_leading_hyphen=True,
+            help="The bucket's credentials, as for `backups location set`. Default: the "
+            "provider's variables, such as AWS_ACCESS_KEY_ID.",
+        ),
+    ] = None
+    identity_file: Annotated[
+        Path | None, Parameter(help="The age identity that decrypts the snapshot.")
+    ] = None
+
+    def validate(self) -> None:
+        """Raise `Invalid` for an option that needs `--restore`."""
+        if (self.identity_file or self.credentials_file) and not self.restore:
+            option = "--identity-file" if self.identity_file else "--credentials-file"
+            raise Invalid(f"{option} goes with --restore", field="restore")

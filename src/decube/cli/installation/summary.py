@@ -2,15 +2,20 @@
 
 import shlex
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, Final
 
+from decube.client.routes import ALERT_RECEIVERS, BACKUP_LOCATION
 from decube.installation.credentials import create_invitation
 from decube.installation.layout import UNITS, Layout
+from decube.installation.local_server import LocalServer
 from decube.installation.plan import Plan
 from decube.installation.release_keys import read_release_keys
 from decube.installation.server_list import read_server_state
 from decube.installation.services import is_server_waiting
+from decube.kit.errors import DecubeError
 from decube.kit.net.addresses import Address
+from decube.snapshots.current_url import read_location_url
 
 _TOKEN_TTL_S: Final = 3600
 _ROLE_NOUNS: Final = {"server": "a server", "node": "a node", "executor": "an executor"}
@@ -28,8 +33,10 @@ def summarize(layout: Layout, plan: Plan) -> dict[str, Any]:
     summary["page"] = f"https://{_advertised(settings.api.rest.address, host)}"
     summary["backend"] = settings.store.backend
     summary["kubeconfig"] = str(layout.admin_kubeconfig)
-    summary["snapshot_location"] = settings.snapshot.location
+    summary["snapshot_location"] = read_location_url(settings, layout.server_data)
+    summary["has_default_backups"] = settings.orchestrator.default_backups != "never"
     if not plan.installation.joined:
+        summary |= _read_precautions(layout)
         address = _advertised(settings.orchestrator.address, host)
         invitation = create_invitation(layout, str(address), _TOKEN_TTL_S)
         for_nodes = create_invitation(layout, str(address), _TOKEN_TTL_S, role="node")
@@ -46,6 +53,16 @@ def summarize(layout: Layout, plan: Plan) -> dict[str, Any]:
             "is_loopback": address.is_loopback,
         }
     return summary
+
+
+def _read_precautions(layout: Layout) -> dict[str, bool]:
+    """Return what the user has done already, as before a restore or a repeated command."""
+    client = LocalServer(layout.server_data).client()
+    precautions = {"has_receivers": False, "is_secret_saved": False}
+    with suppress(DecubeError):  # The advice is then printed.
+        precautions["has_receivers"] = bool(client.call("GET", ALERT_RECEIVERS)["receivers"])
+        precautions["is_secret_saved"] = client.call("GET", BACKUP_LOCATION)["is_secret_saved"]
+    return precautions
 
 
 def format_summary(result: Mapping[str, Any]) -> str:
@@ -68,14 +85,31 @@ def format_summary(result: Mapping[str, Any]) -> str:
         lines += ["", f"The cluster has {len(servers)} servers: {', '.join(servers)}."]
     if "join" in result:
         lines += _format_invitation(result["join"], result.get("backend", "auto"))
+        lines += _format_precautions(result)
+    return "\n".join(lines)
+
+
+def _format_precautions(result: Mapping[str, Any]) -> list[str]:
+    lines = [""]
+    if not result["is_secret_saved"]:
         lines += [
-            "",
             "Save the cluster secret on another machine. A snapshot cannot be restored without it:",
             "  decube cluster-secret save cluster-secret.key",
+            "",
         ]
-        if not result["snapshot_location"]:
-            lines.append("Snapshots stay on this disk until you set snapshot.location.")
-    return "\n".join(lines)
+    if result.get("has_default_backups"):
+        lines.append("Volumes and images are backed up daily (`decube backups schedule -A`).")
+    if not result["snapshot_location"] and len(result["servers"]) == 1:
+        lines += [
+            "Backups and snapshots have no copy off this machine without another one, or a bucket:",
+            "  decube backups location set s3://BUCKET/PREFIX",
+        ]
+    if not result["has_receivers"]:
+        lines += [
+            "Alerts reach nobody until they have a receiver:",
+            "  decube alerts receivers add ops --slack URL",
+        ]
+    return lines
 
 
 def _format_invitation(join: Mapping[str, Any], backend: str) -> list[str]:

@@ -2,7 +2,7 @@
 
 import os
 from contextlib import suppress
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Final
 
 from cyclopts import App, Parameter
 
@@ -11,12 +11,14 @@ from decube.cli.options import ObjectOutput
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import as_yaml, print_line, print_object
-from decube.kit.errors import DecubeError
+from decube.kit.errors import Conflict, DecubeError
+from decube.kit.text import join_abbreviated
 
 if TYPE_CHECKING:
     from decube.installation.layout import Layout
 
 app = App(name="uninstall", version_flags=[])
+_NAMES_MAX: Final = 5
 
 
 @app.default
@@ -29,6 +31,9 @@ def uninstall(
             help="Also delete the store, the cluster secret, volumes, images and settings.",
         ),
     ] = False,
+    lose_backups: Annotated[
+        bool, Parameter(negative=(), help="With --purge: also if no other machine has a backup.")
+    ] = False,
     yes: Yes = False,
     dry_run: DryRun = False,
     output: ObjectOutput = "table",
@@ -37,7 +42,8 @@ def uninstall(
 
     Data and settings stay, so `decube install` or `decube join` continues with
     them. The machine stays a member of its cluster: the command says how to
-    remove it there. It needs root.
+    remove it there. It needs root. In a cluster that goes on, --purge fails if
+    this server has the only copy of a backup or an image.
 
     For example:
 
@@ -65,6 +71,8 @@ def uninstall(
             )
             # Scripts that uninstall all servers reach this point, and need no --yes.
             confirm("stop the whole cluster", yes=yes or dry_run or not os.isatty(0))
+        if purge:
+            _protect_backups(layout, may_lose=lose_backups or loses_quorum or dry_run)
         if purge and directories and not dry_run:
             confirm(f"delete {', '.join(directories)}, with all data and volumes", yes=yes)
         next_steps = _membership_advice(layout, purge=purge, loses_quorum=loses_quorum)
@@ -82,7 +90,21 @@ def uninstall(
         print_line(line)
 
 
-def _membership_advice(layout: "Layout", *, purge: bool, loses_quorum: bool) -> list[str]:
+def _protect_backups(layout: Layout, *, may_lose: bool) -> None:
+    """Name the backups that a purge deletes. Raises `Conflict` if the cluster still needs one."""
+    from decube.installation.only_copies import ask_for_only_copies, list_backup_folders
+
+    if folders := list_backup_folders(layout):
+        report(f"warning: a purge deletes the backups in {', '.join(map(str, folders))}")
+    if names := ask_for_only_copies(layout):
+        message = f"this machine has the only copy of {join_abbreviated(names, _NAMES_MAX)}"
+        hint = "`decube nodes retire` copies them to another machine; --lose-backups deletes them"
+        if not may_lose:
+            raise Conflict(message, hint=hint)
+        report(f"warning: {message}", hint)
+
+
+def _membership_advice(layout: Layout, *, purge: bool, loses_quorum: bool) -> list[str]:
     """Return what remains to be done in a cluster that has other servers."""
     from decube.installation.server_list import read_server_state
 

@@ -8,8 +8,8 @@ from cyclopts import App, Parameter
 
 from decube.cli.installation.all_machines import AllMachines, create_key_files, upgrade_all
 from decube.cli.installation.options import ReleaseKeys, TrustKeys
+from decube.cli.kubernetes.options import Cluster
 from decube.cli.options import Address, ObjectOutput, Timeout
-from decube.cli.orchestrator.options import Cluster
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.client.rest import DEFAULT_ADDRESS
@@ -89,6 +89,7 @@ def upgrade(
     describe: Internal = False,
     service: Internal = False,
     updater: Internal = False,
+    rewrite_settings: Internal = False,
 ) -> int:
     """Upgrade this machine without stopping its containers and jobs.
 
@@ -118,8 +119,8 @@ def upgrade(
     commands = bool(trust_keys) + bool(create_key) + (is_change or is_for_all)
     _validate_options(file, commands, rollback=rollback, restore_snapshot=restore_snapshot)
     import_structlog()
-    if describe or service or updater:
-        return _serve_other_process(describe=describe, updater=updater)
+    if describe or service or updater or rewrite_settings:
+        return _serve_other_process(describe=describe, updater=updater, rewrite=rewrite_settings)
     from decube.installation.upgrade import preparation
 
     options = preparation.UpgradeOptions(
@@ -140,7 +141,7 @@ def upgrade(
 
 
 def _run_without_release(
-    options: "UpgradeOptions",
+    options: UpgradeOptions,
     trust_keys: tuple[str, ...],
     create_key: Path | None,
     cluster: Cluster,
@@ -159,13 +160,13 @@ def _run_without_release(
     return _run_upgrade(None, output)
 
 
-def _read_keys(values: tuple[str, ...]) -> "Keys":
+def _read_keys(values: tuple[str, ...]) -> Keys:
     from decube.installation.release_keys import read_key_options
 
     return read_key_options(values)
 
 
-def _require_installed_release() -> tuple["Layout", "Installation"]:
+def _require_installed_release() -> tuple[Layout, Installation]:
     from decube.installation.layout import Layout
     from decube.installation.steps import require_root
     from decube.installation.upgrade.preparation import require_installation
@@ -174,7 +175,7 @@ def _require_installed_release() -> tuple["Layout", "Installation"]:
     return (layout := Layout()), require_installation(layout)
 
 
-def _run_upgrade(options: "UpgradeOptions | None", output: str) -> int:
+def _run_upgrade(options: UpgradeOptions | None, output: str) -> int:
     """Begin an upgrade and follow it. Without options, follow the latest one."""
     from decube.cli.installation import affected_objects
     from decube.installation.upgrade.preparation import begin_upgrade
@@ -191,8 +192,10 @@ def _run_upgrade(options: "UpgradeOptions | None", output: str) -> int:
     return _follow_upgrade(layout, announce, output)
 
 
-def _serve_other_process(*, describe: bool, updater: bool) -> int:
-    """Run `--describe`, `--service` or `--updater`. Other releases rely on all three."""
+def _serve_other_process(*, describe: bool, updater: bool, rewrite: bool) -> int:
+    """Run an internal option. Other releases rely on `--describe`, `--service` and `--updater`."""
+    if rewrite:
+        return _rewrite_settings()
     if updater:
         from decube.installation.updater.main import run_updater
 
@@ -208,7 +211,17 @@ def _serve_other_process(*, describe: bool, updater: bool) -> int:
     return 0
 
 
-def _add_keys(keys: "Keys", trust_keys: tuple[str, ...], output: str, *, dry_run: bool) -> int:
+def _rewrite_settings() -> int:
+    """Run `--rewrite-settings`, for the server's unit."""
+    from decube.installation.layout import Layout
+    from decube.installation.old_settings import rewrite_old_settings
+
+    for file in rewrite_old_settings(Layout()):
+        print_line(f"gave the old settings in {file} their new names")
+    return 0
+
+
+def _add_keys(keys: Keys, trust_keys: tuple[str, ...], output: str, *, dry_run: bool) -> int:
     from decube.cli.installation.execution import execute_steps
     from decube.installation.release_keys import release_key_steps
     from decube.installation.steps import exclusive_changes
@@ -225,11 +238,16 @@ def _add_keys(keys: "Keys", trust_keys: tuple[str, ...], output: str, *, dry_run
     return 0
 
 
-def _follow_upgrade(layout: "Layout", announce: Callable[[str], None], output: str) -> int:
+def _follow_upgrade(layout: Layout, announce: Callable[[str], None], output: str) -> int:
+    from decube.installation.local_server import LocalServer
     from decube.installation.upgrade.service import follow
 
     try:
-        return _print_outcome(follow(layout, announce), output)
+        ended = follow(layout, announce)
+        if ended.outcome == "succeeded":
+            for line in LocalServer(layout.server_data).backup_warnings():
+                announce(f"warning: {line}")
+        return _print_outcome(ended, output)
     except KeyboardInterrupt:
         report("the upgrade continues", "`decube upgrade` follows it again")
         raise
@@ -246,7 +264,7 @@ def _validate_options(
         raise Invalid("--restore-snapshot goes with --rollback", field="restore_snapshot")
 
 
-def _print_outcome(upgrade: "Upgrade", output: str, **further_fields: object) -> int:
+def _print_outcome(upgrade: Upgrade, output: str, **further_fields: object) -> int:
     origin, target = upgrade.origin.id, upgrade.target.id
     outcome = "unchanged" if origin == target else upgrade.outcome or "planned"
     summary = {

@@ -39,7 +39,7 @@ def _required_names(approval: Object) -> Iterator[str]:
 
 
 def _subject_lines(approval: Object) -> Iterator[str]:
-    """Yield the parameters and outputs, which servers of 0.1 do not report."""
+    """Yield the parameters, machines and outputs that an approval is for."""
     for name, value in approval.get("arguments", {}).items():
         yield f"parameter {name}={shlex.quote(value)}"
     if machines := approval.get("machines"):

@@ -40,7 +40,7 @@ class Machines:
         return list(dict.fromkeys(names))
 
     def body(self) -> Object:
-        """Return the field of a request. Released servers reject it, so no choice has none."""
+        """Return the field of a request; none without a choice."""
         choice = {"selector": self.machine_selector, "names": self.names()}
         return {"machines": choice} if any(choice.values()) else {}
 
@@ -63,7 +63,7 @@ def machines(
         decube jobs machines restart --machine-selector zone=a
     """
     query = {"selector": choice.machine_selector, "names": ",".join(choice.names())}
-    path = JOB.path(JOB.parse(job, server.namespace), "machines")
+    path = JOB.path(JOB.parse(job, server), "machines")
     preview = job_client(server).call("GET", path, query=query)
     chosen = [machine for machine in preview["machines"] if machine["is_chosen"]]
     if output in ("json", "yaml"):

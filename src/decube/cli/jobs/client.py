@@ -34,8 +34,7 @@ _SECONDS_MAX: Final = 24 * 60 * 60
 def job_client(server: Server, timeout_s: float = 0.0) -> RestClient:
     """Return a client for requests about jobs. Raises `Invalid`, and `Unavailable`."""
     token = ""
-    # Identity tells the default from an explicit address with the same value.
-    if server.address is DEFAULT_ADDRESS and (octavius := client_settings()):
+    if uses_octavius_settings(server) and (octavius := client_settings()):
         timeout = octavius.timeout if server.timeout is TIMEOUT_DEFAULT else server.timeout
         server, token = replace(server, address=octavius.address, timeout=timeout), octavius.token
     client = server.client(timeout_s)
@@ -43,6 +42,14 @@ def job_client(server: Server, timeout_s: float = 0.0) -> RestClient:
         client.token = validate_token(token, TOKEN)
         return client
     return client if is_token_given(server.token_file) else with_local_token(client)
+
+
+def uses_octavius_settings(server: Server) -> bool:
+    """Return whether Octavius' file or variables name the server."""
+    # Identity tells the default from an explicit address with the same value.
+    return server.address is DEFAULT_ADDRESS and bool(
+        user_config_file().exists() or _is_owned_by_user(OCTAVIUS_FILE) or os.environ.get(HOST)
+    )
 
 
 HOST, EMAIL, TOKEN, TIMEOUT = "CP_HOST", "EMAIL_ID", "ACCESS_TOKEN", "CONNECTION_TIMEOUT_SECS"

@@ -190,6 +190,6 @@ class _Sources:
             yield secret["name"], secret.get("description", "")
 
     def _namespaces(self) -> Candidates:
-        with suppress(Denied, Invalid):  # The user is in a team, or the server is older.
+        with suppress(Denied, Invalid):  # The user is in a team.
             names = {namespace_of(job["name"]) for job in self._list(JOBS, ALL_NAMESPACES)}
             yield from ((name, "") for name in sorted(names) if name)

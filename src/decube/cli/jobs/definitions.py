@@ -83,7 +83,10 @@ def _create_or_update_jobs(
     file: JobFile, verb: Literal["created", "updated"], server: JobServer, output: OutputFormat
 ) -> int:
     """Create or update each job of a file. A failure does not stop the remaining jobs."""
-    jobs = [job.in_namespace(server.namespace) for job in read_jobs(file)]
+    jobs = [
+        job.in_namespace(server.namespace if _has_namespace(job) else server.default_namespace)
+        for job in read_jobs(file)
+    ]
     client = job_client(server)
     codes = []
     for job in jobs:
@@ -103,6 +106,11 @@ def _create_or_update_jobs(
             print_separator(output, len(jobs))
             JOB.print_item(stored, output)
     return codes[0] if codes else 0
+
+
+def _has_namespace(job: JobFromFile) -> bool:
+    """Return whether a file says where a job belongs, which it also does by `namespace: ""`."""
+    return "namespace" in job.job or bool(namespace_of(job.name))
 
 
 def _send_job_definition(
@@ -126,7 +134,7 @@ def stored_job_of(response: Object) -> Object:
 def _names_by_used_job(client: RestClient, path: str, namespaces: set[str]) -> dict[str, list[str]]:
     """Return the schedules, triggers or workflows that name each job, if they can be listed."""
     names: dict[str, list[str]] = {}
-    with suppress(DecubeError):  # The user may not list them, or an older server has no triggers.
+    with suppress(DecubeError):  # The user may not list them.
         listings = (read_all_pages(client, path, namespace_query(name)) for name in namespaces)
         for item in (item for listing in listings for item in listing.items):
             for job in {part.get("job", "") for part in item.get("steps") or [item]}:
@@ -151,7 +159,7 @@ def delete(
 
         decube jobs delete hello
     """
-    identities, client = JOB.parse_all(names, server.namespace), job_client(server)
+    identities, client = JOB.parse_all(names, server), job_client(server)
     deleted: list[str] = []
 
     def delete_one(name: str) -> bool:
@@ -238,7 +246,7 @@ def describe(
     if bool(name) == bool(job_name):
         raise Invalid("name one job: `decube jobs describe NAME`", field="job_name")
     client = job_client(server)
-    response = client.call("GET", JOB.path(JOB.parse(name or job_name, server.namespace)))
+    response = client.call("GET", JOB.path(JOB.parse(name or job_name, server)))
     if output != "table":
         JOB.print_item(response["job"], output)
         return
@@ -345,7 +353,7 @@ def template(
 
         decube jobs template hello hello-values.yaml
     """
-    job = job_client(server).call("GET", JOB.path(JOB.parse(name, server.namespace)))["job"]
+    job = job_client(server).call("GET", JOB.path(JOB.parse(name, server)))["job"]
     text = "".join(f"{line}\n" for line in _parameter_template_lines(job))
     if file is None:
         sys.stdout.write(text)

@@ -91,7 +91,7 @@ def run(
         decube jobs run import --upload orders=orders.csv
         decube jobs run restart --machine-selector zone=a
     """
-    client, job = job_client(server), JOB.parse(job, server.namespace)
+    client, job = job_client(server), JOB.parse(job, server)
     body = {
         "job": job,
         **machines.body(),
@@ -144,7 +144,7 @@ def execute(
     arguments = parse_argument_lists(args)
     if output == "table":
         report(f"Job {job_name} is being added to pending list")
-    job = JOB.parse(job_name, server.namespace)
+    job = JOB.parse(job_name, server)
     body = {"job": job, "arguments": arguments}
     queued = client.call("POST", in_namespace_of(job, RUNS), body=body)["run"]
     if output != "table":

@@ -13,7 +13,7 @@ from decube.cli.terminal.errors import report
 from decube.client.rest import RestClient
 from decube.client.routes import RUNS
 from decube.kit.errors import DecubeError, Exhausted, NotLeader, Unavailable
-from decube.model.run_logs import missing_log_error
+from decube.model.runs import missing_log_error
 
 _SILENCE_S_MAX: Final = 60.0
 """A quiet job and a dead connection look the same, so the request is repeated after this time."""

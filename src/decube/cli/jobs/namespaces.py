@@ -1,18 +1,23 @@
 """Names in namespaces: `-n shop deploy`, `shop/deploy` and `job/shop/deploy` are the same job.
 
 The option has no default from a variable or a kubeconfig, so a script for a global job stays one.
+Only a user who has no role for global jobs, and is in one team, gets that team's.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import Annotated
 from urllib.parse import quote, urlencode
 
 from cyclopts import Parameter
 
+from decube.cli.jobs.client import uses_octavius_settings
 from decube.cli.options import Server
 from decube.cli.resources import RestResource
-from decube.kit.errors import Invalid
+from decube.client.routes import USER
+from decube.kit.errors import Denied, Invalid, NotFound
 from decube.model.names import ALL_NAMESPACES
 from decube.model.qualified_names import beside, namespace_of, qualify, short_name
 
@@ -35,19 +40,31 @@ class JobServer(Server):
         str,
         Parameter(
             name=["--namespace", "-n"],
-            help="The team's namespace; without it, global jobs. The id of a run needs none.",
+            help="The team's namespace; without it, a member's only team, or else global jobs.",
         ),
     ] = ""
+
+    @cached_property
+    def default_namespace(self) -> str:
+        """The namespace of names that have none; "" for global ones. Raises `DecubeError`."""
+        if self.namespace or uses_octavius_settings(self):
+            return self.namespace
+        client, teams = self.client(), list[str]()
+        if client.token or self.cert:
+            with suppress(Denied, NotFound):
+                user = client.call("GET", USER)
+                teams = [] if user.get("has_global_jobs") else user.get("teams", [])
+        return teams[0] if len(teams) == 1 else ""
 
     def list_query(self, *, all_namespaces: bool = False) -> dict[str, str]:
         """Return the query that selects the namespace of a list. Raises `Invalid`."""
         if all_namespaces and self.namespace:
             raise Invalid("give either --namespace or --all-namespaces", field="namespace")
-        return namespace_query(ALL_NAMESPACES if all_namespaces else self.namespace)
+        return namespace_query(ALL_NAMESPACES if all_namespaces else self.default_namespace)
 
 
 def namespace_query(namespace: str) -> dict[str, str]:
-    """Return the query for a namespace. It is empty for none, which released servers need."""
+    """Return the query for a namespace. It is empty for none."""
     return {"namespace": namespace} if namespace else {}
 
 
@@ -60,8 +77,8 @@ def in_namespace_of(name: str, path: str) -> str:
 class NamespacedResource(RestResource):
     """Jobs, schedules or triggers. `parse` returns the qualified name that all else takes."""
 
-    def parse(self, argument: str, namespace: str = "") -> str:
-        """Return the qualified name in an argument. Raises `Invalid`."""
+    def parse(self, argument: str, server: JobServer | None = None) -> str:
+        """Return the qualified name in an argument. Raises `DecubeError`."""
         name = argument.removeprefix(f"{self.name}/")
         if not short_name(name) or "/" in short_name(name):
             raise Invalid(
@@ -69,17 +86,22 @@ class NamespacedResource(RestResource):
                 f"{self.name}/{self.form} or NAMESPACE/{self.form}",
                 field=self.name,
             )
-        return qualify(namespace or namespace_of(name), name, self.name)
+        namespace: str = namespace_of(name)
+        if server is not None:
+            namespace = server.namespace or namespace or server.default_namespace
+        return qualify(namespace, name, self.name)
 
-    def parse_all(self, arguments: Sequence[str], namespace: str = "") -> list[str]:
-        """Parse a non-empty list of arguments like `parse`. Raises `Invalid`."""
+    def parse_all(self, arguments: Sequence[str], server: JobServer | None = None) -> list[str]:
+        """Parse a non-empty list of arguments like `parse`. Raises `DecubeError`."""
         super().parse_all(arguments)
-        return [self.parse(argument, namespace) for argument in arguments]
+        return [self.parse(argument, server) for argument in arguments]
 
-    def parse_with_job(self, argument: str, job: str, namespace: str) -> tuple[str, str]:
+    def parse_with_job(self, argument: str, job: str, server: JobServer) -> tuple[str, str]:
         """Parse a schedule or trigger, and its job. Either can have the namespace of both."""
         job = job.removeprefix("job/")
-        name = self.parse(argument, namespace or namespace_of(job))
+        name = self.parse(
+            argument, replace(server, namespace=server.namespace or namespace_of(job))
+        )
         return name, beside(name, job)
 
     def path(self, argument: str, subresource: str = "") -> str:

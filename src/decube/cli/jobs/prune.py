@@ -33,7 +33,7 @@ def prune(
 
         decube jobs prune -n shop --older-than 7d
     """
-    if not (namespace := server.namespace):
+    if not (namespace := server.default_namespace):
         hint = "the logs and files of global jobs expire after jobs.history"
         raise Invalid("give the team's --namespace", field="namespace", hint=hint)
     query = {"namespace": namespace, "older_than_seconds": str(_parse_age_s(older_than))}

@@ -135,9 +135,11 @@ def runs(
         if user:
             raise Invalid("give either --user or --mine", field="user")
         user = _caller_name(client)
-    job = job and JOB.parse(job, server.namespace)
+    job = job and JOB.parse(job, server)
     query = {"job": job, "state": state.upper(), "user": user, "label_selector": selector}
-    query |= namespace_query(namespace_of(job)) | server.list_query(all_namespaces=all_namespaces)
+    query |= server.list_query(all_namespaces=all_namespaces)
+    if not all_namespaces:
+        query |= namespace_query(namespace_of(job))
     listing = read_all_pages(
         client, RUNS, {name: value for name, value in query.items() if value}, limit
     )

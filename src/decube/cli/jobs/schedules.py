@@ -106,7 +106,7 @@ def create(
         decube jobs schedule create nightly backup to=nas --cron '0 3 * * *'
         decube jobs schedule create move migrate --at 2030-12-01T08:00
     """
-    name, job = SCHEDULE.parse_with_job(name, job, server.namespace)
+    name, job = SCHEDULE.parse_with_job(name, job, server)
     body = {
         "name": name,
         "job": job,
@@ -163,7 +163,7 @@ def describe(
 
         decube jobs schedule describe nightly
     """
-    client, schedule = job_client(server), SCHEDULE.parse(schedule, server.namespace)
+    client, schedule = job_client(server), SCHEDULE.parse(schedule, server)
     details = client.call("GET", SCHEDULE.path(schedule))["schedule"]
     if output != "table":
         SCHEDULE.print_item(details, output)
@@ -227,7 +227,7 @@ def _describe_last_launch(client: RestClient, schedule: Object) -> str:
         return str(schedule["last_reason"])
     try:
         state = client.call("GET", RUN.path(run_id))["run"]["state"]
-    except (Denied, NotFound):
+    except Denied, NotFound:
         return str(run_id)
     return f"{run_id} {state}"
 
@@ -247,6 +247,9 @@ def pause(schedule: str, /, *, server: JobServer = JobServer(), output: Output =
 def resume(schedule: str, /, *, server: JobServer = JobServer(), output: Output = "table") -> None:
     """Start runs again. The times of the pause are not caught up.
 
+    You become the owner of a schedule that has left its repository, or whose
+    owner has lost the right to it.
+
     For example:
 
         decube jobs schedule resume nightly
@@ -262,7 +265,7 @@ def trigger(schedule: str, /, *, server: JobServer = JobServer(), output: Output
 
         decube jobs schedule trigger nightly
     """
-    path = SCHEDULE.path(SCHEDULE.parse(schedule, server.namespace), "trigger")
+    path = SCHEDULE.path(SCHEDULE.parse(schedule, server), "trigger")
     started = job_client(server).call("POST", path)
     if output in ("json", "yaml"):
         print_object(started, output)
@@ -286,13 +289,13 @@ def remove(
         decube jobs schedule remove nightly
     """
     remove_one = partial(SCHEDULE.delete, job_client(server))
-    names = SCHEDULE.parse_all(schedules, server.namespace)
+    names = SCHEDULE.parse_all(schedules, server)
     SCHEDULE.delete_each(names, remove_one, ignore_not_found=ignore_not_found, output=output)
 
 
 def _post_action(
     schedule: str, action: str, verb: str, server: JobServer, output: OutputFormat
 ) -> None:
-    path = SCHEDULE.path(SCHEDULE.parse(schedule, server.namespace), action)
+    path = SCHEDULE.path(SCHEDULE.parse(schedule, server), action)
     changed: Any = job_client(server).call("POST", path)
     SCHEDULE.print_done(changed["schedule"], verb, output)

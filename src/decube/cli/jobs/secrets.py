@@ -1,6 +1,5 @@
 """`decube jobs secrets`: sets and lists the secrets of jobs."""
 
-import codecs
 import sys
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -20,7 +19,7 @@ from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import print_table
 from decube.client.routes import JOB_SECRETS
 from decube.kit.errors import Invalid, NotFound, system_reason
-from decube.kit.text import decode
+from decube.kit.text import BYTE_ORDER_MARK, decode, encoding_of
 
 _ROTATION_S_MAX: Final = 3600.0
 ValueFile = Annotated[
@@ -61,7 +60,7 @@ def set_secret(
         decube jobs secrets set deploy API_KEY < key.txt
         decube jobs secrets set deploy SSH_KEY --file ~/.ssh/deploy
     """
-    job = JOB.parse(job, server.namespace)
+    job = JOB.parse(job, server)
     client, path = job_client(server), _secret_url_path(job, name)
     value = read_secret_value(file, name, is_exact=exact)
     client.call("PUT", path, body={"value": value})
@@ -79,7 +78,7 @@ def list_secrets(job: str, /, *, server: JobServer = JobServer(), output: Output
 
         decube jobs secrets list deploy
     """
-    listing = job_client(server).call("GET", JOB.path(JOB.parse(job, server.namespace), "secrets"))
+    listing = job_client(server).call("GET", JOB.path(JOB.parse(job, server), "secrets"))
     if output in ("json", "yaml"):
         print_object(listing, output)
     elif output == "name":
@@ -114,7 +113,7 @@ def remove(
 
         decube jobs secrets remove deploy API_KEY
     """
-    job = JOB.parse(job, server.namespace)
+    job = JOB.parse(job, server)
     if not job_client(server).call("DELETE", _secret_url_path(job, name))["deleted"]:
         raise NotFound(f"the secret {name} of job {job} is not set")
     if output in ("json", "yaml"):
@@ -159,14 +158,14 @@ def read_secret_value(file: Path | None, name: str, *, is_exact: bool) -> str:
 
 def secret_value_of(content: bytes, *, is_file: bool, is_exact: bool = False) -> str:
     """Return the secret in the bytes of a file or of standard input. Raises `Invalid`."""
-    # No variable can hold the zero bytes of UTF-16, which PowerShell writes.
-    is_utf_16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    # No variable can hold the zero bytes of UTF-16, which PowerShell writes. UTF-8 stays as it is.
+    is_wide = encoding_of(content) in ("utf-16", "utf-32")
     try:
-        text = decode(content) if is_utf_16 else content.decode()
+        text = decode(content) if is_wide else content.decode()
     except ValueError:
         hint = "encode a binary file with `base64`, and decode it in the job"
         raise Invalid("the value is not UTF-8 text", field="value", hint=hint) from None
-    line = text.removeprefix("\ufeff").removesuffix("\n").removesuffix("\r")
+    line = text.removeprefix(BYTE_ORDER_MARK).removesuffix("\n").removesuffix("\r")
     if not is_exact and line.strip() not in ("", line) and "\n" not in line.strip():
         report(
             "warning: the value is stored with the spaces or empty lines around it",
@@ -174,7 +173,7 @@ def secret_value_of(content: bytes, *, is_file: bool, is_exact: bool = False) ->
         )
     if is_exact or "\n" in line:
         return text
-    if is_file and line and line != text and not is_utf_16:
+    if is_file and line and line != text and not is_wide:
         report(
             "warning: the value is stored without the file's line break or byte-order mark",
             "--exact keeps them; `< FILE` drops them without this warning",

@@ -49,7 +49,7 @@ def set_secret(
         decube jobs shared-secrets set database -n shop
         decube jobs shared-secrets set deploy-key --file ~/.ssh/deploy
     """
-    name, client = SHARED_SECRET.parse(name, server.namespace), job_client(server)
+    name, client = SHARED_SECRET.parse(name, server), job_client(server)
     value = read_secret_value(file, name, is_exact=exact)
     client.call("PUT", SHARED_SECRET.path(name), body={"value": value})
     _print_change(name, "set", output)
@@ -91,7 +91,7 @@ def remove(name: str, /, *, server: JobServer = JobServer(), output: Output = "t
 
         decube jobs shared-secrets remove database -n shop
     """
-    name = SHARED_SECRET.parse(name, server.namespace)
+    name = SHARED_SECRET.parse(name, server)
     if not job_client(server).call("DELETE", SHARED_SECRET.path(name))["deleted"]:
         raise NotFound(f"the shared secret {name} does not exist")
     _print_change(name, "removed", output)

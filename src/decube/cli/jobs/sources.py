@@ -152,7 +152,7 @@ def add(
         decube jobs sources add ops https://git.example.com/ops.git --path jobs
         decube jobs sources add ops git@git.example.com:ops.git -n shop --ssh-key-file key --known-hosts-file hosts
     """  # noqa: E501 - one command
-    name = SOURCE.parse(name, server.namespace)
+    name = SOURCE.parse(name, server)
     body = {"name": name, "url": url, **options.body()}
     source = _request(server, ("POST", JOB_SOURCES), name, body, wait=wait)
     return _report_sync(source, "added", output, wait=wait)
@@ -183,7 +183,7 @@ def show(source: str, /, *, server: JobServer = JobServer(), output: Output = "t
 
         decube jobs sources show ops
     """
-    path = SOURCE.path(SOURCE.parse(source, server.namespace))
+    path = SOURCE.path(SOURCE.parse(source, server))
     details = job_client(server).call("GET", path)["source"]
     if output != "table":
         SOURCE.print_item(details, output)
@@ -224,7 +224,7 @@ def update(
         decube jobs sources update ops --ref v1.4 --prune
         decube jobs sources update ops --git-token-file new-token
     """
-    name = SOURCE.parse(source, server.namespace)
+    name = SOURCE.parse(source, server)
     body = options.body() | ({"url": url} if url else {})
     updated = _request(server, ("PUT", _route_of(name)), name, body, wait=wait)
     return _report_sync(updated, "updated", output, wait=wait)
@@ -240,7 +240,7 @@ def sync(
 
         git push && decube jobs sources sync ops
     """
-    name = SOURCE.parse(source, server.namespace)
+    name = SOURCE.parse(source, server)
     synced = _request(server, ("POST", f"{_route_of(name)}/sync"), name, None, wait=wait)
     return _report_sync(synced, "" if wait else "will be synced", output, wait=wait)
 
@@ -264,7 +264,7 @@ def remove(
 
         decube jobs sources remove ops --delete-jobs
     """
-    client, names = job_client(server), SOURCE.parse_all(sources, server.namespace)
+    client, names = job_client(server), SOURCE.parse_all(sources, server)
 
     def remove_one(name: str) -> bool:
         query = namespace_query(namespace_of(name)) | {"delete_jobs": str(delete_jobs).lower()}

@@ -19,7 +19,7 @@ from decube.cli.terminal.live_region import LiveRegion
 from decube.cli.terminal.output import can_stdout_encode
 from decube.cli.terminal.table import Columns, escape_controls, format_table, print_table, truncate
 from decube.kit.durations import Duration
-from decube.model.run_states import FAILED_RUN_STATES
+from decube.model.runs import FAILED_RUN_STATES
 
 _COLUMNS: Final = Columns(("STEP", "STATE", "TIME", "DETAILS"), required=2, free_text="DETAILS")
 _COLOURS: Final = {

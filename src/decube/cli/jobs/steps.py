@@ -92,9 +92,7 @@ def approve(
     """
     if "=" in step:  # no step has such a name
         step, values = "", (step, *values)
-    body: Object = {"comment": comment}
-    if values:  # Servers of 0.1 reject the field.
-        body["values"] = parse_arguments(values)
+    body = {"comment": comment, "values": parse_arguments(values)}
     _decide(job_client(server), run, step, "approve", body=body, output=output)
 
 

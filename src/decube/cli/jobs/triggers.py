@@ -112,7 +112,7 @@ def create(
         decube jobs triggers create ci deploy --from-payload version=data.tag
     """
     client = job_client(server)
-    name, job = TRIGGER.parse_with_job(name, job, server.namespace)
+    name, job = TRIGGER.parse_with_job(name, job, server)
     body = {
         "name": name,
         "job": job,
@@ -153,7 +153,7 @@ def describe(trigger: str, /, *, server: JobServer = JobServer(), output: Output
 
         decube jobs triggers describe on-push
     """
-    client, trigger = job_client(server), TRIGGER.parse(trigger, server.namespace)
+    client, trigger = job_client(server), TRIGGER.parse(trigger, server)
     details = client.call("GET", TRIGGER.path(trigger))["trigger"]
     if output != "table":
         TRIGGER.print_item(details, output)
@@ -205,7 +205,7 @@ def update(
 
         decube jobs triggers update on-push deploy --if ref=refs/heads/main
     """
-    trigger, job = TRIGGER.parse_with_job(trigger, job, server.namespace)
+    trigger, job = TRIGGER.parse_with_job(trigger, job, server)
     if all_machines and machines.body():
         raise Invalid("give either --all-machines or a choice of machines", field="machines")
     body = {
@@ -237,7 +237,7 @@ def rotate(
 
         decube jobs triggers rotate on-push --keep-previous 1h
     """
-    client, trigger = job_client(server), TRIGGER.parse(trigger, server.namespace)
+    client, trigger = job_client(server), TRIGGER.parse(trigger, server)
     keep_s = parse_ttl_seconds(keep_previous)
     body = {"secret": _read_secret(secret_file), "keep_previous_seconds": keep_s}
     rotated = client.call("POST", TRIGGER.path(trigger, "rotate"), body=body)
@@ -252,7 +252,7 @@ def pause(trigger: str, /, *, server: JobServer = JobServer(), output: Output = 
 
         decube jobs triggers pause on-push
     """
-    path = TRIGGER.path(TRIGGER.parse(trigger, server.namespace), "pause")
+    path = TRIGGER.path(TRIGGER.parse(trigger, server), "pause")
     paused = job_client(server).call("POST", path)
     TRIGGER.print_done(paused["trigger"], "paused", output)
 
@@ -265,7 +265,7 @@ def resume(trigger: str, /, *, server: JobServer = JobServer(), output: Output =
 
         decube jobs triggers resume on-push
     """
-    path = TRIGGER.path(TRIGGER.parse(trigger, server.namespace), "resume")
+    path = TRIGGER.path(TRIGGER.parse(trigger, server), "resume")
     resumed = job_client(server).call("POST", path)
     TRIGGER.print_done(resumed["trigger"], "resumed", output)
 
@@ -286,7 +286,7 @@ def remove(
         decube jobs triggers remove on-push
     """
     remove_one = partial(TRIGGER.delete, job_client(server))
-    names = TRIGGER.parse_all(triggers, server.namespace)
+    names = TRIGGER.parse_all(triggers, server)
     TRIGGER.delete_each(names, remove_one, ignore_not_found=ignore_not_found, output=output)
 
 

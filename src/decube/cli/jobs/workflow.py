@@ -60,7 +60,7 @@ def _walk(run_id: str, steps: Sequence[Object], prefix: str) -> Iterator[StepEnt
 
 
 def has_several_runs(step: Object) -> bool:
-    """Return whether a step is a fan-out or a loop. Servers of 0.1 know no loops."""
+    """Return whether a step is a fan-out or a loop."""
     return bool(step["is_fan_out"] or step.get("is_loop"))
 
 

@@ -5,9 +5,9 @@ The etcd port knows no logins: it may require certificates, or listen only on th
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
-from decube.kit.errors import Denied, Unavailable, Unimplemented
+from decube.kit.errors import Denied, Unavailable
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -15,10 +15,8 @@ if TYPE_CHECKING:
     from decube.cli.kv.target import EtcdTarget
     from decube.client.rest import RestClient
 
-Result = TypeVar("Result")
 
-
-def run_with_login_or_port(
+def run_with_login_or_port[Result](
     target: EtcdTarget, with_login: Callable[[RestClient], Result], with_port: Callable[[], Result]
 ) -> Result:
     """Use the login if there is one, and the etcd port for what that may not or cannot do."""
@@ -27,8 +25,6 @@ def run_with_login_or_port(
         return with_port()
     try:
         return with_login(client)
-    except Unimplemented:  # an earlier release lacks the route
-        return with_port()
     except Denied as denial:  # roles do not apply to the port
         try:
             return with_port()

@@ -49,7 +49,7 @@ def compact(
         decube kv compact --physical
     """
 
-    async def run(store: "RemoteStore") -> Revision:
+    async def run(store: RemoteStore) -> Revision:
         oldest = (await store.status()).revision if revision is None else Revision(revision)
         # A full store may have compacted itself a moment ago.
         with suppress(Compacted) if revision is None else nullcontext():
@@ -94,7 +94,7 @@ def disarm(*, target: EtcdTarget = EtcdTarget(), output: KvOutput = "simple") ->
         decube kv alarm disarm
     """
 
-    async def disarm_all(store: "RemoteStore") -> tuple[Alarm, ...]:
+    async def disarm_all(store: RemoteStore) -> tuple[Alarm, ...]:
         raised = await store.alarms()
         for alarm in raised:
             await store.disarm(alarm)
@@ -104,7 +104,7 @@ def disarm(*, target: EtcdTarget = EtcdTarget(), output: KvOutput = "simple") ->
 
 
 def _request_alarms(
-    target: EtcdTarget, method: str, work: "Callable[[RemoteStore], Awaitable[tuple[Alarm, ...]]]"
+    target: EtcdTarget, method: str, work: Callable[[RemoteStore], Awaitable[tuple[Alarm, ...]]]
 ) -> list[dict[str, str]]:
     def with_port() -> list[dict[str, str]]:
         alarms = asyncio.run(run_with_store(target, work))

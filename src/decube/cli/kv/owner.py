@@ -75,6 +75,6 @@ def _is_local_endpoint(endpoint: Endpoint) -> bool:
         family, kind, _, _, address = socket.getaddrinfo(host, 0, type=socket.SOCK_DGRAM)[0]
         with socket.socket(family, kind) as probe:
             probe.bind(address)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return False
     return True

@@ -22,7 +22,7 @@ def sees_all_keys(client: RestClient) -> bool:
 def list_keys(client: RestClient, prefix: bytes, revision: int, limit: int) -> RangeResult:
     """Return the keys with a prefix, without values. A `limit` of 0 returns all."""
     kvs: list[KeyValue] = []
-    query = {"prefix": _to_parameter(prefix), "revision": str(revision)}
+    query = {"prefix": escape_bytes(prefix), "revision": str(revision)}
     while True:
         size = min(_PAGE_KEYS, limit - len(kvs)) if limit else _PAGE_KEYS
         page = client.call("GET", KEYS, query=query | {"limit": str(size)})
@@ -38,13 +38,9 @@ def read_key(client: RestClient, key: bytes, revision: int, *, with_value: bool)
     listed = list_keys(client, key, revision, limit=1)  # Only a list has the store's revision.
     kvs = tuple(kv for kv in listed.kvs if kv.key == key)
     if kvs and with_value:
-        query = {"key": _to_parameter(key), "revision": str(listed.revision)}
+        query = {"key": escape_bytes(key), "revision": str(listed.revision)}
         kvs = (_to_key_value(client.call("GET", KEY, query=query)["key"]),)
     return RangeResult(listed.revision, kvs, len(kvs), more=False)
-
-
-def _to_parameter(key: bytes) -> str:
-    return escape_bytes(key).replace(" ", r"\x20")  # Earlier releases strip spaces.
 
 
 def _to_key_value(fields: Mapping[str, Any]) -> KeyValue:

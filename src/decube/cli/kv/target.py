@@ -9,7 +9,7 @@ import ssl
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Annotated, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated, Final
 
 from cyclopts import Parameter
 
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
 
     from decube.store.remote import RemoteStore
 
-Result = TypeVar("Result")
 
 _LEASE_DIGITS: Final = re.compile(r"[0-9a-fA-F]{1,16}", re.ASCII)
 _PROBE_S_MAX: Final = 2.0
@@ -124,7 +123,7 @@ class EtcdTarget(Credentials):
         return tuple(part.strip() for part in str(addresses).split(","))
 
 
-async def run_with_store(
+async def run_with_store[Result](
     target: EtcdTarget,
     work: Callable[[RemoteStore], Awaitable[Result]],
     *,
@@ -180,7 +179,7 @@ def revision_hints(*, compacted: str) -> Iterator[None]:
         error.details = {"hint": compacted, **error.details}
         raise
     except Invalid as error:
-        if error.field == "revision":
+        if error.details.get("field") == "revision":  # An error of the REST API has only details.
             error.details = {"hint": _FUTURE_HINT, **error.details}
         raise
 

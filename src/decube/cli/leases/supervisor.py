@@ -329,7 +329,7 @@ def _foreground_terminal() -> int | None:
         terminal = sys.stdin.fileno()
         if not os.isatty(terminal) or os.tcgetpgrp(terminal) != os.getpgrp():
             return None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     # A background process that changes the terminal gets this signal, which would stop it.
     signal.signal(signal.SIGTTOU, signal.SIG_IGN)

@@ -13,6 +13,7 @@ from decube.cli.terminal.output import print_line, print_list, print_object
 from decube.client.manual import find_manual_server
 from decube.kit.errors import Invalid, NotFound
 from decube.kit.text import closest_match
+from decube.manual.former_names import current_name
 from decube.manual.pages import INDEX, Page, find_pages, site_path
 from decube.manual.search import is_searched
 from decube.manual.search import search as search_pages
@@ -51,7 +52,7 @@ def manual(
 
         decube manual
         decube manual tls
-        decube manual backup#etcd-was-emptied-or-restored
+        decube manual snapshots#etcd-was-emptied-or-restored
         decube manual how do I add a node
         decube manual --open jobs
     """
@@ -59,7 +60,7 @@ def manual(
     if not pages:
         raise NotFound("this installation lacks the manual", hint="install DeCube from a release")
     words = " ".join(page).split()
-    name, _, anchor = (words[0] if words else INDEX).lower().partition("#")
+    name, anchor = current_name(words[0].lower() if words else INDEX)
     if search or len(words) > 1 or not (anchor or name in pages or url or in_browser):
         if url or in_browser:
             raise Invalid("--url and --open take the name of one page", field="page")
@@ -157,7 +158,7 @@ def _server_address(server: Server) -> str:
     if address is None:
         raise NotFound(
             "the server does not serve the manual",
-            hint="it does from version 0.2.0 on; without --url and --open, the page is shown here",
+            hint="without --url and --open, the page is shown here",
         )
     return address
 

@@ -62,7 +62,7 @@ def _page(content: bytes) -> bool:
         if not command:
             return False
         pager = subprocess.Popen(command, stdin=subprocess.PIPE, env={"LESS": "FRX", **os.environ})  # noqa: S603
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     with suppress(KeyboardInterrupt):
         pager.communicate(content)

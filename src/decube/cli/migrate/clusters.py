@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 from cyclopts import Parameter
 
+from decube.cli.kubernetes.connection import find_client_config
+from decube.cli.kubernetes.options import Cluster
 from decube.cli.options import Timeout
-from decube.cli.orchestrator.connection import find_client_config
-from decube.cli.orchestrator.options import Cluster
 from decube.client.rest import DEFAULT_ADDRESS
 from decube.kit.durations import Duration
 from decube.kit.errors import Invalid
@@ -40,7 +40,7 @@ class WholeCluster(Cluster):
     namespace: Annotated[str, Parameter(parse=False)] = ""
     timeout: Annotated[Timeout, Parameter(group="Connection")] = _TIMEOUT
 
-    def client_config(self) -> "ClientConfig":
+    def client_config(self) -> ClientConfig:
         """Return the server and credentials. Raises `DecubeError`."""
         return find_client_config(self.server(), self.kubeconfig)
 
@@ -61,7 +61,7 @@ class Source:
         str, Parameter(name="--from-context", help="Its context; by default the current one.")
     ] = ""
 
-    def client_config(self) -> "ClientConfig":
+    def client_config(self) -> ClientConfig:
         """Return the server and credentials. Raises `Invalid`."""
         from decube.client.kubernetes.kubeconfig import load_client_config
 

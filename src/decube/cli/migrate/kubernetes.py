@@ -24,7 +24,7 @@ from decube.kit.errors import DecubeError, Invalid
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.transfer.copies import Options
+    from decube.object_transfer.copies import Options
 
 _CONTINUE = "the same command continues"
 
@@ -40,15 +40,15 @@ class Choices:
         Parameter(negative=(), help="OLD=NEW: give claims another class. Can be repeated."),
     ] = ()
     hold: Annotated[
-        bool, Parameter(negative=(), help="Start no workload, not only those with volumes.")
-    ] = False
+        bool, Parameter(help="Start no workload; --no-hold starts those without volumes at once.")
+    ] = True
     overwrite: Annotated[
         bool, Parameter(negative=(), help="Replace objects that the target has in another form.")
     ] = False
 
-    def to_options(self) -> "Options":
+    def to_options(self) -> Options:
         """Return the options of the plan. Raises `Invalid`."""
-        from decube.transfer.copies import Options
+        from decube.object_transfer.copies import Options
 
         classes = {}
         for pair in self.storage_class:
@@ -70,8 +70,8 @@ def kubernetes(
     """Copy the workloads of a running Kubernetes cluster, such as k3s, to DeCube.
 
     The source is only read. A plan comes first: what is copied, what DeCube
-    replaces, what will not work, and which volumes must move. CronJobs, running
-    Jobs and workloads with volumes wait for `decube migrate start`.
+    replaces, what will not work, and which volumes must move. Workloads, Jobs and
+    CronJobs wait for `decube migrate start`, so that nothing runs twice.
 
     It can be interrupted and repeated, deletes nothing, and keeps your changes in
     the target. The exit code is 1 if something cannot be read or copied. See
@@ -88,10 +88,10 @@ def kubernetes(
 
     from decube.cli.migrate.plan_output import PlanView
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.transfer.plan import SAME_CLUSTER, SAME_CLUSTER_HINT
-    from decube.transfer.reading import read_inventory
-    from decube.transfer.target import plan_migration
-    from decube.transfer.writer import Outcome, Writer
+    from decube.object_transfer.plan import SAME_CLUSTER, SAME_CLUSTER_HINT
+    from decube.object_transfer.reading import read_inventory
+    from decube.object_transfer.target import plan_migration
+    from decube.object_transfer.writer import Outcome, Writer
 
     options = choices.to_options()
     configs = source.client_config(), cluster.client_config()
@@ -129,7 +129,7 @@ def kubernetes(
 
 
 @contextmanager
-def _step(action: str, hint: str) -> "Iterator[ProgressCallback]":
+def _step(action: str, hint: str) -> Iterator[ProgressCallback]:
     """Show progress, and say in an error which cluster it is about."""
     try:
         with progress_bar(action.capitalize(), in_bytes=False) as on_progress:

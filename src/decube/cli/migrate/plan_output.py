@@ -10,18 +10,18 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.cli.terminal.output import print_line
 from decube.cli.terminal.table import escape_controls, print_table
-from decube.transfer.changes import Action
-from decube.transfer.holds import hold_group
-from decube.transfer.items import CLAIM, Note
+from decube.object_transfer.changes import Action
+from decube.object_transfer.holds import hold_group
+from decube.object_transfer.items import CLAIM, Note
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from decube.cli.migrate.clusters import Source, WholeCluster
-    from decube.transfer.items import Key
-    from decube.transfer.plan import Plan
-    from decube.transfer.volumes import DataMove
-    from decube.transfer.writer import Outcome
+    from decube.object_transfer.items import Key
+    from decube.object_transfer.plan import Plan
+    from decube.object_transfer.volumes import DataMove
+    from decube.object_transfer.writer import Outcome
 
 _EXAMPLES_MAX: Final = 3
 _READER: Final = "decube-migrate-reader"

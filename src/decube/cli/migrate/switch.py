@@ -5,12 +5,12 @@ from typing import Annotated, Literal
 
 from cyclopts import Parameter
 
-from decube.cli.migrate.clusters import INCOMPLETE, WholeCluster, parse_namespaces
+from decube.cli.kubernetes.options import Cluster, Session
+from decube.cli.migrate.clusters import WholeCluster, parse_namespaces
+from decube.cli.migrate.starting import Selection, exit_code_of_start, start_held
 from decube.cli.options import OUTPUT
-from decube.cli.orchestrator.options import Cluster, Session
-from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import format_size, print_line, print_list, print_object
-from decube.kit.errors import Invalid, NotFound
+from decube.kit.errors import Invalid
 
 
 def volume(
@@ -38,7 +38,7 @@ def volume(
         decube migrate volume data-db-0 -n shop --node two < db.tar
     """
     from decube.cli.terminal.interactive import read_input_chunks
-    from decube.transfer.volume_data import Unpacking, unpack_into_claim
+    from decube.object_transfer.volume_data import Unpacking, unpack_into_claim
 
     if os.isatty(0):
         raise Invalid("standard input must be a tar archive", hint="pipe `tar -cf - .` into this")
@@ -56,8 +56,8 @@ def volume(
 
 def start(
     group: Annotated[
-        Literal["workloads", "jobs", "cronjobs"],
-        Parameter(help="Long-running workloads, unfinished Jobs, or CronJobs."),
+        Literal["all", "workloads", "jobs", "cronjobs"],
+        Parameter(help="Everything, or long-running workloads, unfinished Jobs, or CronJobs."),
     ],
     /,
     *names: Annotated[str, Parameter(help="Only those with these names.")],
@@ -79,39 +79,15 @@ def start(
 
     For example:
 
-        decube migrate start workloads
+        decube migrate start all
         decube migrate start workloads db -n shop --empty-volumes
         decube migrate start cronjobs --dry-run
     """
-    from decube.transfer.items import HELD
-    from decube.transfer.start import find_held, find_obstacles, start_workload
-
     namespaces = parse_namespaces(namespace) or [""]
-
-    async def work(session: Session) -> list[dict[str, str]]:
-        selector = f"{HELD}={group}"
-        held = [item for ns in namespaces for item in await find_held(session.api, ns, selector)]
-        if missing := set(names) - {item.name for item in held}:
-            raise NotFound(f"none of the held {group} is named {min(missing)}")
-        obstacles = await find_obstacles(session.api, held, allow_empty=empty_volumes)
-        rows = []
-        for item, obstacle in zip(held, obstacles, strict=True):
-            if names and item.name not in names:
-                continue
-            if not obstacle and not dry_run:
-                await start_workload(session.api, item)
-            state = "stays held" if obstacle else "would start" if dry_run else "started"
-            rows.append({"subject": str(item.key), "state": state, "reason": obstacle})
-            if output == "table":
-                print_line(f"{item.key} {state}{f': {obstacle}' if obstacle else ''}")
-        return rows
-
-    rows = cluster.run(work)
+    selection = Selection(group, namespaces, names, allows_empty=empty_volumes, is_dry_run=dry_run)
+    rows = cluster.run(lambda session: start_held(session, selection, output))
     if output == "json":
-        print_list(group, rows, output)
+        print_list("workloads" if group == "all" else group, rows, output)
     elif not rows:
-        print_line(f"No {group} are held.")
-    if any(row["reason"] for row in rows):
-        report("some stay held", "`decube migrate volume` copies files; --empty-volumes skips that")
-        return INCOMPLETE
-    return 0
+        print_line("Nothing is held." if group == "all" else f"No {group} are held.")
+    return exit_code_of_start(rows)

@@ -8,14 +8,7 @@ from urllib.parse import urlencode
 
 from cyclopts import App, Parameter
 
-from decube.cli.options import Output
-from decube.cli.orchestrator.job_definitions import (
-    bind_jobs,
-    definition_of,
-    error_with_namespace_hint,
-)
-from decube.cli.orchestrator.manifest_scalars import settle_scalars
-from decube.cli.orchestrator.manifests import (
+from decube.cli.kubernetes.manifests import (
     FIELD_MANAGER,
     Files,
     Manifest,
@@ -23,11 +16,17 @@ from decube.cli.orchestrator.manifests import (
     read_definitions,
     resolve_manifests,
 )
-from decube.cli.orchestrator.options import Cluster, Session
-from decube.cli.orchestrator.plans.asking import PlanFirst, confirm_apply
+from decube.cli.kubernetes.options import Cluster, Session
+from decube.cli.options import Output
+from decube.cli.orchestrator.job_definitions import (
+    bind_jobs,
+    definition_of,
+)
+from decube.cli.plans.asking import PlanFirst, confirm_apply
 from decube.cli.terminal.confirmation import Yes
 from decube.cli.terminal.errors import report, report_error
 from decube.cli.terminal.output import print_line, print_list
+from decube.client.kubernetes.errors import ObjectMistyped
 from decube.kit.errors import Conflict, DecubeError, Invalid, NotFound, Unavailable
 
 if TYPE_CHECKING:
@@ -67,7 +66,8 @@ def apply(  # noqa: C901 - one branch for each option
     replaced as a whole. A rejected object or job does not stop the others.
     If there are objects but no Kubernetes API, the jobs are not applied either.
     A job without `namespace` is global, unless its `service_account` has none
-    either: then it goes to the namespace of the objects.
+    either: then it goes to the namespace of the objects. With --namespace, a
+    global job must have `namespace: ""`.
 
     For example:
 
@@ -83,7 +83,7 @@ def apply(  # noqa: C901 - one branch for each option
     codes: list[int] = []
     applied: list[Object] = []
 
-    def record(reference: str, result: str, obj: "Object") -> None:
+    def record(reference: str, result: str, obj: Object) -> None:
         applied.append({"result": result, "object": obj})
         if output in ("table", "name"):
             suffix = "" if output == "name" else f" {result}" + " (dry run)" * dry_run
@@ -92,7 +92,6 @@ def apply(  # noqa: C901 - one branch for each option
     async def work(session: Session) -> None:
         kinds = await session.kinds()
         manifests = resolve_manifests(kinds, objects, cluster.namespace, session.namespace)
-        manifests = await settle_scalars(session.api, manifests)
         send = dry_run_concurrently if dry_run else _apply_in_order
         async for manifest, call in send(session.api, manifests, force=force_conflicts):
             try:
@@ -108,7 +107,7 @@ def apply(  # noqa: C901 - one branch for each option
         try:
             old, new = job.apply(dry_run=dry_run)
         except DecubeError as error:
-            codes.append(report_error(error_with_namespace_hint(error, job, cluster.namespace)))
+            codes.append(report_error(error))
             continue
         record(job.reference, _describe_job_result(old, new), new)
     if output in ("json", "yaml"):
@@ -116,7 +115,7 @@ def apply(  # noqa: C901 - one branch for each option
     return codes[0] if codes else 0
 
 
-async def get_or_none(api: "KubernetesClient", path: str) -> "Object | None":
+async def get_or_none(api: KubernetesClient, path: str) -> Object | None:
     """GET an object; return None if it does not exist."""
     try:
         return cast("Object", await api.call("GET", path))
@@ -127,14 +126,12 @@ async def get_or_none(api: "KubernetesClient", path: str) -> "Object | None":
 class ApplyResult(NamedTuple):
     """An object before and after an apply."""
 
-    old: "Object | None"
-    new: "Object"
+    old: Object | None
+    new: Object
     keeps_changing: bool = False
 
 
-def versions_with_warning(
-    manifest: Manifest, result: ApplyResult
-) -> "tuple[Object | None, Object]":
+def versions_with_warning(manifest: Manifest, result: ApplyResult) -> tuple[Object | None, Object]:
     """Return the old and the new object, and warn if other writes may be between them."""
     if result.keeps_changing:
         report(f"warning: {manifest.reference} keeps changing: the result may show other writes")
@@ -142,8 +139,8 @@ def versions_with_warning(
 
 
 def dry_run_concurrently(
-    api: "KubernetesClient", manifests: Sequence[Manifest], *, force: bool
-) -> "AsyncIterator[tuple[Manifest, Future[ApplyResult]]]":
+    api: KubernetesClient, manifests: Sequence[Manifest], *, force: bool
+) -> AsyncIterator[tuple[Manifest, Future[ApplyResult]]]:
     """Yield each manifest, in order, with its finished dry run."""
     from decube.kit.tasks import map_in_batches
 
@@ -153,8 +150,8 @@ def dry_run_concurrently(
 
 
 async def _apply_in_order(
-    api: "KubernetesClient", manifests: Sequence[Manifest], *, force: bool
-) -> "AsyncIterator[tuple[Manifest, Future[ApplyResult]]]":
+    api: KubernetesClient, manifests: Sequence[Manifest], *, force: bool
+) -> AsyncIterator[tuple[Manifest, Future[ApplyResult]]]:
     """Yield each manifest with its finished apply, during which the next object is read."""
     import asyncio
 
@@ -177,12 +174,12 @@ def _may_affect(written: Manifest, other: Manifest) -> bool:
 
 
 async def read_and_apply(
-    api: "KubernetesClient",
+    api: KubernetesClient,
     manifest: Manifest,
     *,
     force: bool,
     dry_run: bool,
-    early_read: "Future[Object | None] | None" = None,
+    early_read: Future[Object | None] | None = None,
 ) -> ApplyResult:
     """Return an object before and after an apply.
 
@@ -215,20 +212,20 @@ async def read_and_apply(
     return ApplyResult(current, new, keeps_changing)
 
 
-def _has_last_applied(obj: "Object") -> bool:
+def _has_last_applied(obj: Object) -> bool:
     from decube.kube.metadata import LAST_APPLIED_ANNOTATION
 
     annotations = obj["metadata"].get("annotations")
     return isinstance(annotations, dict) and LAST_APPLIED_ANNOTATION in annotations
 
 
-def _resource_version(obj: "Object | None") -> str:
+def _resource_version(obj: Object | None) -> str:
     return str(obj["metadata"].get("resourceVersion", "")) if obj else ""
 
 
 async def apply_manifest(
-    api: "KubernetesClient", manifest: Manifest, *, force: bool, dry_run: bool
-) -> "Object":
+    api: KubernetesClient, manifest: Manifest, *, force: bool, dry_run: bool
+) -> Object:
     """Apply one manifest with server-side apply, and return the resulting object."""
     from decube.plans.manifests import without_string_data
 
@@ -246,7 +243,7 @@ async def apply_manifest(
         query["dryRun"] = "All"
     path = f"{manifest.path}?{urlencode(query)}"
 
-    async def patch(sent: "Object") -> "Object":
+    async def patch(sent: Object) -> Object:
         return cast("Object", await api.call("PATCH", path, sent, media_type=_APPLY_PATCH))
 
     try:
@@ -264,7 +261,7 @@ def _is_namespace_missing(error: DecubeError) -> bool:
     return isinstance(error, NotFound) and error.details.get("resource") == "namespaces"
 
 
-async def _wait_until_established(api: "KubernetesClient", crd: Manifest) -> None:
+async def _wait_until_established(api: KubernetesClient, crd: Manifest) -> None:
     """Wait until the server serves a CRD. Raises `NotFound` if it was rejected."""
     import asyncio
 
@@ -281,7 +278,7 @@ async def _wait_until_established(api: "KubernetesClient", crd: Manifest) -> Non
     )
 
 
-def describe_apply_result(old: "Object | None", new: "Object") -> str:
+def describe_apply_result(old: Object | None, new: Object) -> str:
     """Return `created`, `configured` or `unchanged`. New owners of fields are no change."""
     from decube.plans.manifests import comparable_json
 
@@ -290,7 +287,7 @@ def describe_apply_result(old: "Object | None", new: "Object") -> str:
     return "unchanged" if comparable_json(old) == comparable_json(new) else "configured"
 
 
-def _describe_job_result(old: "Object | None", new: "Object") -> str:
+def _describe_job_result(old: Object | None, new: Object) -> str:
     if old is None:
         return "created"
     return "unchanged" if definition_of(old) == definition_of(new) else "configured"
@@ -299,7 +296,7 @@ def _describe_job_result(old: "Object | None", new: "Object") -> str:
 def error_with_manifest_source(error: DecubeError, manifest: Manifest) -> DecubeError:
     """Prefix an error with the manifest's file and name, and add a hint."""
     # Kubernetes reports an unknown field or a wrong type as an internal error.
-    if error.message.startswith("failed to create typed patch object"):
+    if isinstance(error, ObjectMistyped):
         error = Invalid(error.message.partition("): ")[2])
     if isinstance(error, Conflict) and error.details.get("reason") == "FieldManagerConflict":
         error.details = {"hint": "--force-conflicts changes these fields anyway"}

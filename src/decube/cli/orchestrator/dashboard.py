@@ -17,9 +17,9 @@ from decube.client.local_token import as_owner
 from decube.client.rest import RestClient
 from decube.client.routes import PROBLEMS
 from decube.kit.clock import SystemClock
-from decube.kit.errors import DecubeError, Unavailable, Unimplemented
+from decube.kit.errors import DecubeError, Unavailable
 from decube.model.problems import ProblemList
-from decube.model.run_states import FAILED_RUN_STATES
+from decube.model.runs import FAILED_RUN_STATES
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -83,8 +83,6 @@ def _read_objects(client: RestClient) -> dict[str, Any]:
     overview: dict[str, Any] = {}
     try:
         overview["attention"] = client.call("GET", PROBLEMS)
-    except Unimplemented:
-        overview["attention"] = {"unknown": "the server is too old to list them"}
     except DecubeError as error:
         overview["attention"] = {"unknown": error.message}
     with suppress(DecubeError):
@@ -201,7 +199,7 @@ def _format_cluster(cluster: dict[str, Any]) -> str:
     return f"etcd cluster {names}: {state}"
 
 
-def _render_overview(overview: dict[str, Any], writes: deque[float]) -> "RenderableType":
+def _render_overview(overview: dict[str, Any], writes: deque[float]) -> RenderableType:
     """Return the overview with colours and the writes of the last minute."""
     from rich.console import Group
     from rich.text import Text

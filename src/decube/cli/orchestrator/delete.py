@@ -1,21 +1,19 @@
 """`decube delete`: deletes objects, and waits until they are gone."""
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Annotated, Any, Final, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 from cyclopts import App, Parameter
 
-from decube.cli.options import Output
-from decube.cli.orchestrator.job_definitions import BoundJob, bind_jobs
-from decube.cli.orchestrator.manifests import (
+from decube.cli.kubernetes.manifests import (
     Definitions,
     Files,
     Recursive,
     read_definitions,
     resolve_manifests,
 )
-from decube.cli.orchestrator.options import (
+from decube.cli.kubernetes.options import (
     GracePeriod,
     Selector,
     Session,
@@ -23,21 +21,31 @@ from decube.cli.orchestrator.options import (
     WaitingCluster,
     parse_targets,
 )
-from decube.cli.orchestrator.plans.asking import PlanFirst, confirm_deletion
+from decube.cli.kubernetes.references import ObjectRef
+from decube.cli.options import Output
+from decube.cli.orchestrator.job_definitions import BoundJob, bind_jobs
 from decube.cli.orchestrator.wait import (
-    ObjectRef,
     WaitCondition,
     deletion_condition,
     wait_for_conditions,
 )
 from decube.cli.other_meanings import add_pointer, pointer_for_resource
-from decube.cli.terminal.confirmation import Yes, confirm
+from decube.cli.plans.asking import PlanFirst, confirm_deletion
+from decube.cli.terminal.confirmation import Yes, confirm, is_interactive
 from decube.cli.terminal.errors import report, report_error
 from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import DecubeError, Invalid, NotFound
+from decube.kit.text import join_abbreviated
+
+if TYPE_CHECKING:
+    from decube.kube.deleted_volumes.types import AffectedClaim
 
 app = App(name="delete", version_flags=[])
 _TIMEOUT_S: Final = 600.0
+_CLAIMS: Final = "persistentvolumeclaims"
+_STORAGE_RESOURCES: Final = (_CLAIMS, "persistentvolumes", "namespaces")
+_SHOWN_MAX: Final = 5
+_Finder = Callable[[Session], Awaitable[list[ObjectRef]]]
 
 
 @app.default
@@ -66,6 +74,8 @@ def delete(
     """Delete objects, and wait until they are gone, for at most 10 minutes.
 
     With --file, the jobs of job files are deleted too, with their secrets.
+    On a terminal, it asks before it deletes a bound claim. `decube volumes undelete`
+    brings a local volume back for 7 days.
 
     For example:
 
@@ -80,14 +90,14 @@ def delete(
     objects, jobs = definitions.objects, bind_jobs(definitions, cluster)
     find = partial(_find_objects, objects, resources, selector, cluster.namespace)
     if plan:
-        from decube.cli.orchestrator.plans.changes import warn_about_jobs
-
-        warn_about_jobs(definitions)
         policy = cascade.capitalize()
-        confirm_deletion(cluster, find, policy, ignore_not_found=ignore_not_found, yes=yes)
-    elif selector or every:
+        confirm_deletion(
+            cluster, find, policy, definitions, ignore_not_found=ignore_not_found, yes=yes
+        )
+    elif not yes:
         which = f" with the labels {selector}" if selector else ""
-        confirm(f"delete all {resources[0]}{which}", yes=yes)
+        action = f"delete all {resources[0]}{which}" if selector or every else ""
+        _confirm(cluster, action, find if objects or resources else None, cascade)
     options: dict[str, Any] = {"propagationPolicy": cascade.capitalize()}
     if grace_period >= 0:
         options["gracePeriodSeconds"] = grace_period
@@ -96,17 +106,59 @@ def delete(
 
     async def work(session: Session) -> None:
         waits = await deletion.delete_objects(session, await find(session), options)
-        deletion.delete_jobs_and_print(jobs)
-        if wait:
-            timeout_s = cluster.timeout_s(_TIMEOUT_S)
-            async for _ in wait_for_conditions(session, waits, "gone", timeout_s):
-                pass
+        deletion.delete_jobs(jobs)
+        await deletion.finish(session, waits if wait else [], cluster.timeout_s(_TIMEOUT_S))
 
     if objects or resources:
         cluster.run(work)
     else:
-        deletion.delete_jobs_and_print(jobs)
+        deletion.delete_jobs(jobs)
+        deletion.print_summary()
     return deletion.exit_code
+
+
+def _confirm(cluster: WaitingCluster, action: str, find: _Finder | None, cascade: str) -> None:
+    """Ask about an action if there is one, and on a terminal also about bound claims."""
+    if is_interactive() and find is not None:
+        action = cluster.run(partial(_action_with_claims, action, find, cascade))
+    if action:
+        confirm(action, yes=False)
+
+
+async def _action_with_claims(action: str, find: _Finder, cascade: str, session: Session) -> str:
+    """Show the bound claims of a deletion, and return the action to ask about; "" for none."""
+    from decube.cli.orchestrator.operations.claim_deletions import show_affected_claims
+
+    refs = await find(session)
+    claims = await _read_affected_claims(session, refs, cascade)
+    if claims is None and any(ref.kind.plural in _STORAGE_RESOURCES for ref in refs):
+        included = "any data in volumes"
+    elif claims:
+        included = show_affected_claims(claims)
+    else:
+        return action
+    names = join_abbreviated([ref.reference for ref in refs], _SHOWN_MAX)
+    return f"{action or f'delete {names}'}, including {included}"
+
+
+async def _read_affected_claims(
+    session: Session, refs: Sequence[ObjectRef], cascade: str
+) -> list[AffectedClaim] | None:
+    """Return the bound claims that go with some objects; None if the server cannot tell."""
+
+    def may_take_claims(ref: ObjectRef) -> bool:
+        group, plural = ref.kind.group, ref.kind.plural
+        is_custom = "." in group and not group.endswith(".k8s.io")
+        may_own = cascade != "orphan" and (is_custom or plural == "statefulsets")
+        return may_own or plural in (*_STORAGE_RESOURCES, "helmcharts", "customresourcedefinitions")
+
+    if not (refs := list(filter(may_take_claims, refs))):
+        return []
+    from decube.cli.orchestrator.operations.claim_deletions import read_affected_claims
+    from decube.kube.deleted_volumes.types import DeletionTarget
+
+    targets = (DeletionTarget(r.kind.plural, r.name, r.kind.group, r.namespace) for r in refs)
+    return await read_affected_claims(session, targets)
 
 
 async def _find_objects(
@@ -135,6 +187,8 @@ class _Deletion:
         self._output = output
         self._ignore_not_found = ignore_not_found
         self._deleted: list[str] = []
+        self._marked: list[ObjectRef] = []
+        """The claims and volumes that stay while they are in use."""
 
     async def delete_objects(
         self, session: Session, refs: Sequence[ObjectRef], options: dict[str, Any]
@@ -143,6 +197,8 @@ class _Deletion:
         if not refs and self._output in ("table", "name"):
             report("there is nothing to delete")
         waits = []
+        claims = await _read_affected_claims(session, refs, options["propagationPolicy"].lower())
+        pods = {(claim.namespace, claim.name): claim.pods for claim in claims or ()}
         for ref in refs:
             path = ref.kind.resource.path(ref.namespace, ref.name)
             try:
@@ -150,14 +206,37 @@ class _Deletion:
             except DecubeError as error:
                 self._record_failure(add_pointer(error, pointer_for_resource(ref.kind.plural)))
                 continue
-            self._record_success(ref.reference)
+            user = ""
             # Any other response means that the object is gone already.
             if (metadata := response.get("metadata", {})).get("deletionTimestamp"):
                 waits.append(WaitCondition(ref, deletion_condition(metadata["uid"])))
+                users = None if claims is None else pods.get((ref.namespace, ref.name), [])
+                user = _user_of_storage(ref, response, users)
+            if user:
+                self._marked.append(ref)
+                report(f"{ref.reference} is marked for deletion, and stays while {user} uses it")
+            else:
+                self._record_success(ref.reference)
+        has_only_volumes = all(ref.kind.plural == "persistentvolumes" for ref in refs)
+        if claims and not self.exit_code and not has_only_volumes:
+            from decube.cli.orchestrator.operations.claim_deletions import show_how_to_undelete
+
+            show_how_to_undelete(claims)
         return waits
 
-    def delete_jobs_and_print(self, jobs: Sequence[BoundJob]) -> None:
-        """Delete jobs, and then print all deleted names if the output is JSON or YAML."""
+    async def finish(self, session: Session, waits: list[WaitCondition], timeout_s: float) -> None:
+        """Wait for deleted objects, report those that were only marked, and print the summary."""
+        try:
+            if waits:
+                async for ref in wait_for_conditions(session, waits, "gone", timeout_s):
+                    if ref in self._marked:
+                        self._marked.remove(ref)
+                        self._record_success(ref.reference)
+        finally:
+            self.print_summary()
+
+    def delete_jobs(self, jobs: Sequence[BoundJob]) -> None:
+        """Delete jobs."""
         deleted = []
         for job in jobs:
             try:
@@ -171,8 +250,16 @@ class _Deletion:
             from decube.cli.jobs.definitions import warn_about_users_of_deleted_jobs
 
             warn_about_users_of_deleted_jobs(jobs[0].client, deleted)
+
+    def print_summary(self) -> None:
+        """Print what is only marked, and for JSON or YAML also all deleted names."""
+        marked = [ref.reference for ref in self._marked]
         if self._output in ("json", "yaml"):
-            print_object({"deleted": self._deleted}, self._output)
+            result = {"deleted": self._deleted} | ({"marked": marked} if marked else {})
+            print_object(result, self._output)
+            return
+        for reference in marked:
+            print_line(reference + " marked for deletion" * (self._output == "table"))
 
     def _record_success(self, reference: str) -> None:
         self._deleted.append(reference)
@@ -183,6 +270,17 @@ class _Deletion:
         if not (self._ignore_not_found and isinstance(error, NotFound)):
             code = report_error(error)
             self.exit_code = self.exit_code or code
+
+
+def _user_of_storage(ref: ObjectRef, obj: dict[str, Any], pods: list[str] | None) -> str:
+    """Return what keeps a terminating claim or volume, or "". `pods` is None if unknown."""
+    if ref.kind.plural == _CLAIMS and pods is None:
+        return "a pod"
+    if ref.kind.plural == _CLAIMS and pods:
+        return f"pod {join_abbreviated(pods, _SHOWN_MAX, ' or ')}"
+    if ref.kind.plural == "persistentvolumes" and obj.get("status", {}).get("phase") == "Bound":
+        return "the claim {namespace}/{name}".format_map(obj["spec"]["claimRef"])
+    return ""
 
 
 def _validate_arguments(resources: Sequence[str], *, is_many: bool, has_files: bool) -> None:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cyclopts import App
 
+from decube.cli.kubernetes.options import Cluster, Selector, Session, Targets, parse_targets
 from decube.cli.options import Output
 from decube.cli.orchestrator.events import (
     events_from_table,
@@ -14,7 +15,6 @@ from decube.cli.orchestrator.events import (
     read_events,
 )
 from decube.cli.orchestrator.get import TargetReader
-from decube.cli.orchestrator.options import Cluster, Selector, Session, Targets, parse_targets
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import as_yaml, print_line, print_list
 from decube.kit.errors import Denied
@@ -76,12 +76,12 @@ def describe(
     return cluster.run(work)
 
 
-async def _read_events_of(session: Session, obj: "Object") -> "ObjectTable":
+async def _read_events_of(session: Session, obj: Object) -> ObjectTable:
     fields = involved_object_fields(obj["kind"], obj["metadata"]["name"])
     return await read_events(session.api, obj["metadata"].get("namespace", ""), fields)
 
 
-def _print_description(obj: "Object", events: "ObjectTable | None") -> None:
+def _print_description(obj: Object, events: ObjectTable | None) -> None:
     from decube.kube.metadata import LAST_APPLIED_ANNOTATION
 
     metadata = {name: value for name, value in obj["metadata"].items() if name not in _HIDDEN}

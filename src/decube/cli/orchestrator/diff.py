@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 from cyclopts import App
 
+from decube.cli.kubernetes.manifests import Files, Recursive, read_definitions, resolve_manifests
+from decube.cli.kubernetes.options import Cluster, Session
 from decube.cli.options import Output
 from decube.cli.orchestrator.apply import (
     dry_run_concurrently,
@@ -13,9 +15,6 @@ from decube.cli.orchestrator.apply import (
     versions_with_warning,
 )
 from decube.cli.orchestrator.job_definitions import bind_jobs, definition_of
-from decube.cli.orchestrator.manifest_scalars import settle_scalars
-from decube.cli.orchestrator.manifests import Files, Recursive, read_definitions, resolve_manifests
-from decube.cli.orchestrator.options import Cluster, Session
 from decube.cli.terminal.diffs import color_diff_line
 from decube.cli.terminal.output import as_yaml, print_line, print_list
 from decube.kit.errors import DecubeError
@@ -45,7 +44,7 @@ def diff(
     objects, jobs = definitions.objects, bind_jobs(definitions, cluster)
     changed = []
 
-    def compare(reference: str, old: "Object", new: "Object") -> None:
+    def compare(reference: str, old: Object, new: Object) -> None:
         if lines := _unified_diff(old, new, reference):
             changed.append({"object": reference, "diff": "\n".join(lines)})
             _print_diff(reference, lines, output)
@@ -55,13 +54,12 @@ def diff(
 
         kinds = await session.kinds()
         manifests = resolve_manifests(kinds, objects, cluster.namespace, session.namespace)
-        manifests = await settle_scalars(session.api, manifests)
         async for manifest, call in dry_run_concurrently(session.api, manifests, force=True):
             try:
                 versions = versions_with_warning(manifest, call.result())
             except DecubeError as error:
                 raise error_with_manifest_source(error, manifest) from error
-            old, new = (json.loads(comparable_json(obj)) if obj else {} for obj in versions)
+            old, new = (json.loads(comparable_json(obj) if obj else "{}") for obj in versions)
             if manifest.is_secret:
                 old, new = _masked(old, new, "before"), _masked(new, old, "after")
             compare(manifest.reference, old, new)
@@ -76,7 +74,7 @@ def diff(
     return DIFFERENT if changed else 0
 
 
-def _masked(secret: "Object", other: "Object", side: str) -> "Object":
+def _masked(secret: Object, other: Object, side: str) -> Object:
     """Hide a Secret's values as `kubectl diff` does, but show which differ from `other`."""
     masked = {**secret}
     for field in secret.keys() & {"data", "stringData"}:
@@ -92,7 +90,7 @@ def _masked(secret: "Object", other: "Object", side: str) -> "Object":
     return masked
 
 
-def _unified_diff(old: "Object", new: "Object", name: str) -> list[str]:
+def _unified_diff(old: Object, new: Object, name: str) -> list[str]:
     before, after = (as_yaml(obj).splitlines() if obj else [] for obj in (old, new))
     return list(difflib.unified_diff(before, after, f"{name} (now)", f"{name} (file)", lineterm=""))
 

@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from cyclopts import App, Parameter
 
+from decube.cli.kubernetes.options import AllNamespaces, Cluster, Session, parse_one_target
 from decube.cli.options import Output
-from decube.cli.orchestrator.options import AllNamespaces, Cluster, Session, parse_one_target
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_list
 from decube.cli.terminal.table import print_table
@@ -68,9 +68,7 @@ def involved_object_fields(kind: str, name: str) -> dict[str, str]:
     return {"involvedObject.kind": kind, "involvedObject.name": name}
 
 
-async def read_events(
-    api: "KubernetesClient", namespace: str, fields: dict[str, str]
-) -> "ObjectTable":
+async def read_events(api: KubernetesClient, namespace: str, fields: dict[str, str]) -> ObjectTable:
     """List the events of a namespace, or of all for "", the newest last."""
     from decube.client.kubernetes.resource import Resource, field_query
     from decube.client.kubernetes.tables import read_table
@@ -80,7 +78,7 @@ async def read_events(
     return table._replace(rows=sorted(table.rows, key=lambda row: _last_seen_timestamp(row.item)))
 
 
-def events_from_table(table: "ObjectTable") -> list["Object"]:
+def events_from_table(table: ObjectTable) -> list[Object]:
     """Return the Event objects of a table, without `managedFields`."""
     for row in table.rows:
         row.item["metadata"].pop("managedFields", None)
@@ -88,7 +86,7 @@ def events_from_table(table: "ObjectTable") -> list["Object"]:
 
 
 def print_events(
-    table: "ObjectTable", *, omitted: Sequence[str] = (), with_namespace: bool = False
+    table: ObjectTable, *, omitted: Sequence[str] = (), with_namespace: bool = False
 ) -> None:
     """Print events; messages are never shortened."""
     shown = [

@@ -2,12 +2,13 @@
 
 import os
 import sys
+from collections.abc import Sequence
 from contextlib import nullcontext
 from typing import Annotated
 
 from cyclopts import App, Parameter
 
-from decube.cli.orchestrator.options import Cluster, Session
+from decube.cli.kubernetes.options import Cluster, Session
 from decube.cli.orchestrator.pod_selection import (
     ContainerName,
     PodReference,
@@ -22,15 +23,14 @@ from decube.cli.terminal.output import write_bytes
 from decube.kit.errors import Invalid
 
 app = App(name="exec", version_flags=[])
+Command = Annotated[str, Parameter(help="The command and its arguments, after --."), ALLOW_EMPTY]
 
 
 @app.default
 def execute(
     pod: PodReference,
     /,
-    *command: Annotated[
-        str, Parameter(help="The command and its arguments, after --."), ALLOW_EMPTY
-    ],
+    *command: Command,
     container: ContainerName = "",
     stdin: Annotated[
         bool, Parameter(name=["--stdin", "-i"], negative=(), help="Pass on standard input.")
@@ -55,24 +55,33 @@ def execute(
         report("warning: -t has no effect: it needs -i, and a terminal as standard input")
 
     async def work(session: Session) -> int:
-        from decube.client.kubernetes.pod_streams import CommandStreams, execute_command
-
         selected = (await select_pods(session, pod)).pods[0]
         name = select_container(selected, container)
         # An init container runs while its pod is still pending.
         if name in (regular["name"] for regular in selected["spec"]["containers"]):
             require_running(selected)
-        streams = CommandStreams(
-            stdout=write_bytes,
-            stderr=_write_error_bytes,
-            stdin=read_input_chunks() if stdin else None,
-            terminal_sizes=watch_terminal_size() if has_tty else None,
-        )
-        key = (session.namespace, selected["metadata"]["name"])
-        with raw_terminal() if has_tty else nullcontext():
-            return await execute_command(session.api, key, name, command, streams)
+        target = (selected["metadata"]["name"], name)
+        return await execute_in_terminal(session, target, command, stdin=stdin, tty=has_tty)
 
     return cluster.run(work)
+
+
+async def execute_in_terminal(
+    session: Session, target: tuple[str, str], command: Sequence[str], *, stdin: bool, tty: bool
+) -> int:
+    """Run a command in a pod's container with this process's streams, and return its exit code."""
+    from decube.client.kubernetes.pod_streams import CommandStreams, execute_command
+
+    pod, container = target
+    streams = CommandStreams(
+        stdout=write_bytes,
+        stderr=_write_error_bytes,
+        stdin=read_input_chunks() if stdin else None,
+        terminal_sizes=watch_terminal_size() if tty else None,
+    )
+    key = (session.namespace, pod)
+    with raw_terminal() if tty else nullcontext():
+        return await execute_command(session.api, key, container, command, streams)
 
 
 def _write_error_bytes(content: bytes) -> None:

@@ -3,11 +3,11 @@
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Annotated, TypeVar
+from typing import TYPE_CHECKING, Annotated
 
 from cyclopts import App, Parameter
 
-from decube.cli.orchestrator.options import (
+from decube.cli.kubernetes.options import (
     AllNamespaces,
     Cluster,
     Selector,
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.tables import ObjectTable, Row
 
 app = App(name="get", version_flags=[])
-T = TypeVar("T")
 EventPrinter = Callable[[str, "Row"], None]
 
 
@@ -140,7 +139,7 @@ class TargetReader:
             raise Invalid("objects of all namespaces cannot be chosen by name")
         return "" if self.all_namespaces else namespace
 
-    async def tables(self) -> "AsyncIterator[tuple[Target, ObjectTable]]":
+    async def tables(self) -> AsyncIterator[tuple[Target, ObjectTable]]:
         """Yield each target with a server-side table of its objects, reporting missing names."""
         from decube.client.kubernetes.tables import ObjectTable, read_table
 
@@ -152,10 +151,10 @@ class TargetReader:
             rows = [row for table in tables for row in table.rows]
             yield target, tables[-1]._replace(rows=rows) if tables else ObjectTable([], [], [])
 
-    async def objects(self) -> "AsyncIterator[tuple[Target, list[Object], str]]":
+    async def objects(self) -> AsyncIterator[tuple[Target, list[Object], str]]:
         """Yield each target with its full objects, and the `resourceVersion` of a list or ""."""
 
-        async def read(target: Target, name: str) -> "tuple[list[Object], str]":
+        async def read(target: Target, name: str) -> tuple[list[Object], str]:
             api, resource = self.session.api, target.kind.resource
             if target.names:
                 return [await api.get(resource, self.namespace(target), name)], ""
@@ -165,7 +164,7 @@ class TargetReader:
             version = lists[0][1] if lists else ""
             yield target, [obj for objects, _ in lists for obj in objects], version
 
-    async def _read_targets(
+    async def _read_targets[T](
         self, read: Callable[[Target, str], Awaitable[T]]
     ) -> AsyncIterator[tuple[Target, list[T]]]:
         """Read lists and names concurrently; yield the results and report failures in order."""
@@ -241,7 +240,7 @@ async def _print_full_objects(reader: TargetReader, targets: list[Target], outpu
     return reader.failures[0] if reader.failures else 0
 
 
-def _table_columns(table: "ObjectTable", layout: TableLayout) -> Columns:
+def _table_columns(table: ObjectTable, layout: TableLayout) -> Columns:
     shown = [table.columns[index].upper() for index in _visible_columns(table, layout)]
     names = ["NAMESPACE"] * layout.all_namespaces + shown + ["LABELS"] * layout.labels
     required = len(names) if layout.is_wide or layout.labels else 1 + layout.all_namespaces
@@ -249,7 +248,7 @@ def _table_columns(table: "ObjectTable", layout: TableLayout) -> Columns:
 
 
 def _format_row_cells(
-    table: "ObjectTable", row: "Row", layout: TableLayout, kind: "ApiResource | None" = None
+    table: ObjectTable, row: Row, layout: TableLayout, kind: ApiResource | None = None
 ) -> list[str]:
     """Format a row. With `kind`, the name is prefixed by it, for output with several kinds."""
     shown = [_format_cell(row.cells[index]) for index in _visible_columns(table, layout)]
@@ -264,15 +263,13 @@ def _format_row_cells(
     )
 
 
-def print_objects(
-    table: "ObjectTable", layout: TableLayout, kind: "ApiResource | None" = None
-) -> None:
+def print_objects(table: ObjectTable, layout: TableLayout, kind: ApiResource | None = None) -> None:
     """Print a server-side table."""
     rows = [_format_row_cells(table, row, layout, kind) for row in table.rows]
     print_table(_table_columns(table, layout), rows)
 
 
-def _visible_columns(table: "ObjectTable", layout: TableLayout) -> list[int]:
+def _visible_columns(table: ObjectTable, layout: TableLayout) -> list[int]:
     return [
         index for index, priority in enumerate(table.priorities) if layout.is_wide or not priority
     ]
@@ -322,10 +319,10 @@ async def _watch_and_print_objects(
 class _ShownRows:
     """The last printed row of each object, which turns rows into events that are new."""
 
-    def __init__(self, rows: "list[Row]") -> None:
+    def __init__(self, rows: list[Row]) -> None:
         self._rows = {_identity(row): row for row in rows}
 
-    def update(self, event_type: str, rows: "list[Row]") -> "Iterator[tuple[str, Row]]":
+    def update(self, event_type: str, rows: list[Row]) -> Iterator[tuple[str, Row]]:
         """Yield the events for versions that were not printed, and for objects that are gone."""
         if event_type == "LISTED":
             present = set(map(_identity, rows))
@@ -345,11 +342,11 @@ class _ShownRows:
                 yield "MODIFIED", row
 
 
-def _identity(row: "Row") -> tuple[str, ...]:
+def _identity(row: Row) -> tuple[str, ...]:
     return tuple(row.item["metadata"].get(field, "") for field in ("namespace", "name", "uid"))
 
 
-def _start_table(table: "ObjectTable", layout: TableLayout) -> EventPrinter:
+def _start_table(table: ObjectTable, layout: TableLayout) -> EventPrinter:
     """Print the initial table, and return a printer for watch events."""
     rows = [_format_row_cells(table, row, layout) for row in table.rows]
     streamed = StreamedTable(_table_columns(table, layout), rows)
@@ -358,10 +355,10 @@ def _start_table(table: "ObjectTable", layout: TableLayout) -> EventPrinter:
     )
 
 
-def _start_objects(table: "ObjectTable", kind: "ApiResource", output: str) -> EventPrinter:
+def _start_objects(table: ObjectTable, kind: ApiResource, output: str) -> EventPrinter:
     """Print the initial objects, and return a printer for watch events."""
 
-    def show(event_type: str, row: "Row") -> None:
+    def show(event_type: str, row: Row) -> None:
         if output == "name":
             print_line(kind.reference(row.item["metadata"]["name"]))
         else:

@@ -1,14 +1,14 @@
 """`decube history`: prints the timeline of an object or a namespace, and reverts an object."""
 
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Final, Literal, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Final, Literal, NamedTuple, cast
 from urllib.parse import urlencode
 
 from cyclopts import App, Parameter
 
+from decube.cli.kubernetes.options import Cluster, Session, parse_one_target
 from decube.cli.options import OUTPUT
 from decube.cli.orchestrator.history_output import print_changes, print_entry, print_extent
-from decube.cli.orchestrator.options import Cluster, Session, parse_one_target
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import Invalid, NotFound
@@ -86,7 +86,7 @@ async def _resolve(arguments: tuple[str, ...], session: Session) -> _Subject:
 
 async def _read_timeline(
     arguments: tuple[str, ...], query: dict[str, str], limit: int, session: Session
-) -> "Object":
+) -> Object:
     """Read pages until there are enough entries: a page of status updates has none."""
     subject = await _resolve(arguments, session)
     items: list[Object] = []
@@ -117,9 +117,9 @@ def _revert(
     """Show the difference from a dry run, and write it unless the object changes meanwhile."""
     subject = cluster.run(partial(_resolve, arguments))
 
-    def send(body: "Object", **query: str) -> "Object":
+    def send(body: Object, **query: str) -> Object:
         path = f"{subject.path}?{urlencode({'fieldManager': _FIELD_MANAGER, **query})}"
-        return cluster.run(lambda session: session.api.call("POST", path, body))
+        return cast("Object", cluster.run(lambda session: session.api.call("POST", path, body)))
 
     result = send({"revision": revision}, dryRun="All")
     if output == "table":

@@ -24,7 +24,7 @@ _WHOLE_OBJECTS: Final = ("Created", "Deleted", "Oldest")
 _LINES_MAX: Final = 100
 
 
-def print_entry(entry: "Object") -> None:
+def print_entry(entry: Object) -> None:
     """Print a heading for a write, and its changes unless they are the whole object."""
     action = _ACTIONS.get(entry["type"], entry["type"])
     manager = f"by {entry['manager']}" if "manager" in entry else "manager unknown"
@@ -46,7 +46,7 @@ def print_entry(entry: "Object") -> None:
     print_line("")
 
 
-def _describe_run(run: "Object") -> str:
+def _describe_run(run: Object) -> str:
     where = f"run {run['id']} of job {run['job']}"
     if "workflow" in run:
         where += f" (step {run['step']} of run {run['workflow']})"
@@ -54,7 +54,7 @@ def _describe_run(run: "Object") -> str:
     return f"{where}, requested by {run['requester']}{approvers}"
 
 
-def print_changes(result: "Object") -> None:
+def print_changes(result: Object) -> None:
     """Print the changed fields of an entry or a revert."""
     for change in result["changes"]:
         path = escape_controls(change["path"])
@@ -71,7 +71,7 @@ def print_changes(result: "Object") -> None:
         print_line(f"  ({omitted} more fields)")
 
 
-def print_extent(timeline: "Object") -> None:
+def print_extent(timeline: Object) -> None:
     """Say what a timeline omits. The start of the retained history is part of the timeline."""
     if forbidden := timeline.get("forbiddenResources"):
         report(f"Not shown: {len(forbidden)} resources that you may not watch.")
@@ -84,7 +84,7 @@ def print_extent(timeline: "Object") -> None:
         print_line(styled("etcd.auto_compaction_retention sets how long it is kept.", "2"))
 
 
-def _lines_of_sides(change: "Object") -> tuple[list[str], list[str]]:
+def _lines_of_sides(change: Object) -> tuple[list[str], list[str]]:
     values = [change[side] for side in ("before", "after") if side in change]
     is_text = all(isinstance(value, str) for value in values)
 
@@ -98,7 +98,7 @@ def _lines_of_sides(change: "Object") -> tuple[list[str], list[str]]:
     return before, after
 
 
-def _format_time_of(entry: "Object") -> str:
+def _format_time_of(entry: Object) -> str:
     if "time" in entry:
         return _format_time(entry["time"])
     if "notAfter" not in entry:
@@ -113,5 +113,5 @@ def _format_time(timestamp: str) -> str:
     """Format a timestamp in the local time zone. Clients can write their own in `managedFields`."""
     try:
         return f"{datetime.fromisoformat(timestamp).astimezone():%Y-%m-%d %H:%M:%S %Z}"
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return timestamp

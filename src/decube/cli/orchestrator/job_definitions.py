@@ -8,17 +8,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.cli.orchestrator.connection import has_ca_in_first
-from decube.cli.orchestrator.kubeconfig_variable import choose_kubeconfigs
-from decube.cli.terminal.errors import report
+from decube.cli.kubernetes.connection import has_ca_in_first
+from decube.cli.kubernetes.kubeconfig_variable import choose_kubeconfigs
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.routes import KUBERNETES
-from decube.kit.errors import DecubeError, Denied, Invalid, NotFound, Unimplemented
+from decube.kit.errors import Invalid, NotFound, Unimplemented
 from decube.model.qualified_names import namespace_of
 
 if TYPE_CHECKING:
-    from decube.cli.orchestrator.manifests import Definitions
-    from decube.cli.orchestrator.options import Cluster, WaitingCluster
+    from decube.cli.kubernetes.manifests import Definitions
+    from decube.cli.kubernetes.options import Cluster, WaitingCluster
     from decube.cli.resources import Object
     from decube.model.job_files import JobFromFile
 
@@ -80,33 +79,37 @@ def bind_jobs(definitions: Definitions, cluster: Cluster | WaitingCluster) -> li
             field="address",
             hint="--address or DECUBE_ADDRESS selects the server for jobs",
         )
-    # Any other job without a namespace is global: released files rely on that, also with -n.
     jobs = [
         job.in_namespace(cluster.effective_namespace()) if job.lacks_namespace else job
         for job in definitions.jobs
     ]
-    for job in jobs if cluster.namespace else ():
-        _check_namespace(job, cluster.namespace)
+    for job in jobs:
+        if namespace_of(job.name):
+            job.in_namespace(cluster.namespace)
+        elif "namespace" not in job.job:
+            _reject_ambiguous(job, cluster.namespace or _namespace_of_context(cluster))
     return [BoundJob(job, client) for job in jobs]
 
 
-def error_with_namespace_hint(error: DecubeError, job: BoundJob, namespace: str) -> DecubeError:
-    """Explain the denial of a global job. The server would suggest the option that was given."""
-    if isinstance(error, Denied) and namespace and not namespace_of(job.source.name):
-        hint = f"this job is global, also with --namespace: add `namespace: {namespace}` to it"
-        error.details = {**error.details, "hint": hint}
-    return error
+def _reject_ambiguous(job: JobFromFile, namespace: str) -> None:
+    """Raise `Invalid` for a global job that is meant for a namespace: all would share that job."""
+    if namespace:
+        with job.prefix_errors_with_source():
+            raise Invalid(
+                f"job {job.name} has no namespace, so it is global, but the command is for the "
+                f"namespace {namespace}",
+                field="namespace",
+                hint=f'write `namespace: {namespace}` in the file, or `namespace: ""` for a '
+                "global job",
+            )
 
 
-def _check_namespace(job: JobFromFile, namespace: str) -> None:
-    """Reject a job of another namespace than `--namespace`, and warn of a global one."""
-    if namespace_of(job.name):
-        job.in_namespace(namespace)
-    else:
-        report(
-            f"warning: {job.location}: job {job.name} is global, also with --namespace",
-            f"for a job of the team, write `namespace: {namespace}` in the file",
-        )
+def _namespace_of_context(cluster: Cluster | WaitingCluster) -> str:
+    """Return the namespace that a kubeconfig chooses in place of `default`, or ""."""
+    if not (cluster.kubeconfig or choose_kubeconfigs(cluster.server()).paths):
+        return ""
+    namespace = cluster.effective_namespace()
+    return "" if namespace == "default" else namespace
 
 
 def _is_in(kubeconfigs: str, client: RestClient) -> bool:

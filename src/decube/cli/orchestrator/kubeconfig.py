@@ -1,28 +1,31 @@
 """`decube kubeconfig`: provides a kubeconfig for the current user."""
 
+import json
 import os
 import shlex
 import shutil
-import sys
 from pathlib import Path
 from typing import Annotated
 
 from cyclopts import App, Parameter
 
-from decube.cli.options import Output, Server
-from decube.cli.orchestrator.connection import (
+from decube.cli.kubernetes.connection import (
     ADMINISTRATOR,
     Connection,
     connect,
     find_kubeconfig_in_data_dir,
 )
-from decube.cli.terminal.output import print_line, print_object
+from decube.cli.options import Output, Server
+from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.client.kubernetes.kubeconfig_file import encode_pem_data, kubeconfig_of
+from decube.client.logins import find_login
 from decube.client.routes import KUBERNETES_MOUNT
 from decube.client.servers import is_loopback_url
 from decube.client.tokens import user_kubeconfig_file
+from decube.kit.banner import own_program
 from decube.kit.errors import AlreadyExists, Invalid
 from decube.kit.files import write_private_file
+from decube.model.names import validate_namespace
 
 app = App(name="kubeconfig", version_flags=[])
 
@@ -42,6 +45,13 @@ def kubeconfig(
     data_dir: Annotated[
         Path | None, Parameter(help="The data directory of a server: show its owner's file.")
     ] = None,
+    namespace: Annotated[
+        str,
+        Parameter(
+            name=["--namespace", "-n"],
+            help="The default namespace; otherwise that of your only team.",
+        ),
+    ] = "",
     options: Server = Server(),
     output: Output = "table",
 ) -> None:
@@ -49,8 +59,8 @@ def kubeconfig(
 
     After `decube login`, the file is in ~/.config/decube and has your token, so
     kubectl may do what your roles allow, until the token expires. This works on
-    every machine. Each call writes that file anew: to keep a default namespace or
-    other changes, use --file. Without a login, the owner of the server gets the
+    every machine. Each call writes that file anew: to keep your own changes, use
+    --file. Without a login, the owner of the server gets the
     file in its data directory, which has the certificate of an administrator.
 
     With several servers, kubectl continues when one of them fails: it starts a
@@ -68,16 +78,28 @@ def kubeconfig(
         raise AlreadyExists(
             f"{file} exists already", hint="choose another file, or remove this one first"
         )
+    if namespace:
+        validate_namespace(namespace, "namespace")
     if data_dir is not None:
-        file = _owner_kubeconfig(find_kubeconfig_in_data_dir(data_dir), file, server)
+        file = _owner_kubeconfig(find_kubeconfig_in_data_dir(data_dir), file, server, namespace)
     elif _can_fail_over(connection := connect(options)) and not server:
         file = file or user_kubeconfig_file(connection.client.address)
-        write_private_file(file, _failover_kubeconfig(connection))
+        content = _failover_kubeconfig(connection)
+        write_private_file(
+            file, _with_namespace(content, namespace or connection.default_namespace)
+        )
     elif connection.owner_file is not None:
-        file = _owner_kubeconfig(connection.owner_file, file, server)
+        file = _owner_kubeconfig(connection.owner_file, file, server, namespace)
     else:
         file = file or user_kubeconfig_file(connection.client.address)
-        write_private_file(file, _user_kubeconfig(connection, options, server))
+        content = _user_kubeconfig(connection, options, server)
+        write_private_file(
+            file, _with_namespace(content, namespace or connection.default_namespace)
+        )
+    _print_file(file, output)
+
+
+def _print_file(file: Path, output: OutputFormat) -> None:
     if output == "table":
         print_line(f"export KUBECONFIG={shlex.quote(str(file.absolute()))}")
     elif output == "name":
@@ -86,12 +108,23 @@ def kubeconfig(
         print_object({"file": str(file)}, output)
 
 
-def _owner_kubeconfig(original: Path, copy: Path | None, server: str) -> Path:
+def _with_namespace(content: bytes, namespace: str) -> bytes:
+    """Return a kubeconfig in JSON whose contexts have a namespace."""
+    if namespace == "default":
+        return content
+    config = json.loads(content)
+    for entry in config["contexts"]:
+        entry["context"]["namespace"] = namespace
+    return json.dumps(config, indent=2).encode() + b"\n"
+
+
+def _owner_kubeconfig(original: Path, copy: Path | None, server: str, namespace: str) -> Path:
     """Return the path of the admin kubeconfig, or of a new copy of it."""
-    if server:
+    if server or namespace:
+        option = "server" if server else "namespace"
         raise Invalid(
-            "--server is for the kubeconfig of a user who has logged in",
-            field="server",
+            f"--{option} is for the kubeconfig of a user who has logged in",
+            field=option,
             hint="on another machine, run `decube login` and `decube kubeconfig`",
         )
     if copy is not None:
@@ -140,19 +173,13 @@ def _failover_kubeconfig(connection: Connection) -> bytes:
 
 def _program() -> str:
     """Return the path of this program, preferring the one on PATH, which survives upgrades."""
-    running, on_path = Path(sys.argv[0]), shutil.which("decube")
-    program = on_path or (running if running.name == "decube" else None)
-    return str(Path(program).absolute()) if program else "decube"
+    on_path = shutil.which("decube")
+    return str(Path(on_path).absolute() if on_path else own_program())
 
 
 def _user_kubeconfig(connection: Connection, options: Server, server: str) -> bytes:
     """Return a kubeconfig with the credentials of a logged-in user."""
     client = connection.client
-    if not connection.ca:
-        raise Invalid(
-            f"{client.address} is of an older release, which does not tell users its CA",
-            hint="upgrade it, or copy kubernetes/kubeconfig from its data directory",
-        )
     is_reachable = client.is_local or not is_loopback_url(connection.address)
     if client.token and (server or is_reachable):
         cluster = {
@@ -168,9 +195,11 @@ def _user_kubeconfig(connection: Connection, options: Server, server: str) -> by
             "kubectl sends no token to a REST port without TLS",
             hint="an administrator sets orchestrator.address; for a tunnel, use --server HOST:PORT",
         )
-    cluster = {"server": rest.address + rest.base + KUBERNETES_MOUNT}
+    cluster = {"server": client.urls[0] + rest.base + KUBERNETES_MOUNT}
     if options.cacert is not None:
         cluster["certificate-authority"] = str(options.cacert.absolute())
+    elif (login := find_login(client.address)) is not None:
+        cluster["certificate-authority-data"] = encode_pem_data(login.ca_file.read_bytes())
     credentials = {"token": client.token} if client.token else {}
     if options.cert is not None and options.key_file is not None:
         credentials["client-certificate"] = str(options.cert.absolute())

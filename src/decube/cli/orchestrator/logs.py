@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
 from cyclopts import App, Parameter
 
+from decube.cli.kubernetes.options import Cluster, Selector, Session
 from decube.cli.options import Output
 from decube.cli.orchestrator.monitoring import deleted_logs
-from decube.cli.orchestrator.options import Cluster, Selector, Session
 from decube.cli.orchestrator.pod_selection import (
     ContainerName,
     PodReference,
@@ -154,7 +154,7 @@ def logs(
 
 async def _find_live_or_deleted_pods(
     session: Session, reference: str, selector: str, options: LogOptions
-) -> "tuple[list[Pod], list[Object]]":
+) -> tuple[list[Pod], list[Object]]:
     """Return live pods, or deleted ones: on request, or if only a failed pod's last log is left."""
     if options.deleted:
         if not (deleted := await deleted_logs.find_deleted_pods(session, reference, selector)):
@@ -187,7 +187,7 @@ async def _find_live_or_deleted_pods(
 
 async def _find_pods(
     session: Session, reference: str, selector: str, *, all_pods: bool
-) -> "list[Pod]":
+) -> list[Pod]:
     if selector:
         if not (pods := await list_pods(session, selector)):
             report(f"there are no pods with {selector} in the namespace {session.namespace}")
@@ -200,7 +200,7 @@ async def _find_pods(
     return pods[:1]
 
 
-def _container_names(pod: "Pod", requested: str, *, is_all: bool) -> list[str]:
+def _container_names(pod: Pod, requested: str, *, is_all: bool) -> list[str]:
     from decube.kube.pods import all_containers
 
     if is_all:
@@ -252,7 +252,7 @@ async def _print_logs(
     return codes[0] if codes else 0
 
 
-async def _whole_lines(chunks: "AsyncGenerator[bytes]", prefix: bytes) -> "AsyncGenerator[bytes]":
+async def _whole_lines(chunks: AsyncGenerator[bytes], prefix: bytes) -> AsyncGenerator[bytes]:
     """Yield only complete lines, so that those of several logs do not mix."""
     partial_line = b""
     async with aclosing(chunks):

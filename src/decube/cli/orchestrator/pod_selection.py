@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
 from cyclopts import Parameter
 
-from decube.cli.orchestrator.options import Session, parse_targets
+from decube.cli.kubernetes.options import Session, parse_targets
 from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.terminal.errors import report
 from decube.kit.errors import Invalid, NotFound
@@ -22,13 +22,16 @@ ContainerName = Annotated[
     ALLOW_EMPTY,
 ]
 _DEFAULT_CONTAINER_ANNOTATION: Final = "kubectl.kubernetes.io/default-container"
+_MAIN_CONTAINER: Final = "main"
+_FILL_CONTAINER: Final = "fill-volumes"
+"""`decube deploy` adds this init container, which no user looks for."""
 
 
 class SelectedPods(NamedTuple):
     """The object that the user has named, and its pods, the most useful one first."""
 
-    obj: "Object"
-    pods: "list[Pod]"
+    obj: Object
+    pods: list[Pod]
 
 
 async def select_pods(session: Session, reference: str) -> SelectedPods:
@@ -55,10 +58,10 @@ async def select_pods(session: Session, reference: str) -> SelectedPods:
             f"{kind.reference(name)} has no pods",
             hint=f"`decube describe {reference}` shows its state and events",
         )
-    return SelectedPods(obj, _most_useful_first(pods))
+    return SelectedPods(obj, most_useful_first(pods))
 
 
-async def list_pods(session: Session, selector: str) -> "list[Pod]":
+async def list_pods(session: Session, selector: str) -> list[Pod]:
     """Return the pods of the namespace that match a label selector, without records."""
     from decube.kube.kinds import PODS
     from decube.kube.pods import has_no_containers
@@ -67,7 +70,7 @@ async def list_pods(session: Session, selector: str) -> "list[Pod]":
     return [pod for pod in pods if not has_no_containers(pod)]
 
 
-def _pod_selector(obj: "Object", reference: str) -> str:
+def _pod_selector(obj: Object, reference: str) -> str:
     """Return the label selector of an object's pods, as text. Raises `Invalid`."""
     from decube.model.selector import read_selector
 
@@ -82,12 +85,12 @@ def _pod_selector(obj: "Object", reference: str) -> str:
     )
 
 
-def _most_useful_first(pods: "list[Pod]") -> "list[Pod]":
+def most_useful_first(pods: list[Pod]) -> list[Pod]:
     """Sort pods like `podutils.ByLogging`: ready ones, then those that run or have run."""
     from decube.kube.metadata import is_terminating
     from decube.kube.pods import is_ready, phase_of
 
-    def usefulness(pod: "Pod") -> tuple[bool, bool, bool, bool, str]:
+    def usefulness(pod: Pod) -> tuple[bool, bool, bool, bool, str]:
         phase, created = phase_of(pod), pod["metadata"].get("creationTimestamp") or ""
         return (
             not is_terminating(pod),
@@ -100,14 +103,17 @@ def _most_useful_first(pods: "list[Pod]") -> "list[Pod]":
     return sorted(pods, key=usefulness, reverse=True)
 
 
-def select_container(pod: "Pod", requested: str) -> str:
+def select_container(pod: Pod, requested: str) -> str:
     """Return the requested container, or the default one with a note. Raises `Invalid`."""
+    from decube.kube.databases.instances import is_instance
     from decube.kube.metadata import annotations_of, name_of
     from decube.kube.pods import all_containers
 
     names = [container["name"] for container in all_containers(pod["spec"])]
     if not pod["spec"].get("containers"):
         raise Invalid(f"pod {name_of(pod)} has no containers")
+    if requested == _MAIN_CONTAINER and is_instance(pod):  # The operator names it otherwise.
+        return str(pod["spec"]["containers"][0]["name"])
     if requested and requested not in names:
         raise Invalid(
             f'pod {name_of(pod)} has no container "{requested}"',
@@ -117,12 +123,12 @@ def select_container(pod: "Pod", requested: str) -> str:
     if (chosen := requested or annotations_of(pod).get(_DEFAULT_CONTAINER_ANNOTATION)) in names:
         return str(chosen)
     first = pod["spec"]["containers"][0]["name"]
-    if others := [name for name in names if name != first]:
+    if others := [name for name in names if name not in (first, _FILL_CONTAINER)]:
         report(f"using container {first} of pod {name_of(pod)}; -c selects {' or '.join(others)}")
     return first
 
 
-def require_running(pod: "Pod") -> None:
+def require_running(pod: Pod) -> None:
     """Raise `Invalid` unless a pod is in the phase `Running`."""
     from decube.kube.metadata import name_of, namespace_of
     from decube.kube.pods import phase_of

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
 from cyclopts import App, Parameter
 
+from decube.cli.kubernetes.options import Cluster, Session
 from decube.cli.options import ObjectOutput
-from decube.cli.orchestrator.options import Cluster, Session
 from decube.cli.orchestrator.pod_selection import PodReference, require_running, select_pods
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import as_json, print_line, print_object
@@ -108,7 +108,7 @@ def parse_port_mapping(text: str) -> PortMapping:
     )
 
 
-def resolve_ports(mapping: PortMapping, obj: "Object", pod: "Pod") -> tuple[int, int]:
+def resolve_ports(mapping: PortMapping, obj: Object, pod: Pod) -> tuple[int, int]:
     """Return the local port and the pod's port; `obj` can be a Service. Raises `Invalid`."""
     if obj["kind"] == "Service":
         subject = f"service {obj['metadata']['name']}"
@@ -126,8 +126,8 @@ def resolve_ports(mapping: PortMapping, obj: "Object", pod: "Pod") -> tuple[int,
 
 
 def _find_port(
-    number_or_name: int | str, ports: "Sequence[Object]", field: str, subject: str
-) -> "Object":
+    number_or_name: int | str, ports: Sequence[Object], field: str, subject: str
+) -> Object:
     """Return the TCP port with a name, or a number in `field`. Raises `Invalid`."""
     tcp_ports = [port for port in ports if port.get("protocol", "TCP") == "TCP"]
     for port in tcp_ports:
@@ -146,7 +146,7 @@ def _find_port(
 
 @asynccontextmanager
 async def _listen(
-    forwarder: "PortForwarder", ports: Sequence[tuple[int, int]], host: str
+    forwarder: PortForwarder, ports: Sequence[tuple[int, int]], host: str
 ) -> AsyncGenerator[list[tuple[Address, int]]]:
     """Forward the connections of local ports; yield each local address with its remote port."""
     relays: set[asyncio.Task[None]] = set()
@@ -211,7 +211,7 @@ def _print_listeners(pod: str, listeners: Sequence[tuple[Address, int]], output:
         print_object({"pod": pod, "ports": ports}, output)
 
 
-async def _wait_until_ended(session: Session, pod: "Pod") -> None:
+async def _wait_until_ended(session: Session, pod: Pod) -> None:
     """Wait until a pod has ended or is gone, which runtimes do not tell their clients.
 
     It polls, because a user who may forward ports does not need the permission to watch pods.

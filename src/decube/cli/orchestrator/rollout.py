@@ -6,8 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
 from cyclopts import App, Parameter
 
-from decube.cli.options import Output
-from decube.cli.orchestrator.options import (
+from decube.cli.kubernetes.options import (
     STRATEGIC_MERGE_PATCH,
     Cluster,
     Session,
@@ -15,12 +14,14 @@ from decube.cli.orchestrator.options import (
     WaitingCluster,
     parse_named_targets,
 )
-from decube.cli.orchestrator.wait import ObjectRef, WaitCondition, wait_for_conditions
-from decube.cli.terminal.errors import report
+from decube.cli.kubernetes.references import ObjectRef
+from decube.cli.options import Output
+from decube.cli.orchestrator.wait import WaitCondition, wait_for_conditions
 from decube.cli.terminal.output import print_line, print_list, print_object
 from decube.cli.terminal.table import print_table
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Invalid, NotFound, Unavailable
+lazy from decube.kube.databases.replicated import is_replicated_database, is_rolled_out, status_of
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ApiResource
@@ -49,24 +50,26 @@ def status(
         decube rollout status deploy/web
         decube rollout status deploy/web ds/agent --timeout 1m
     """
+    timeout_s = cluster.timeout_s(_TIMEOUT_S)
+    cluster.run(lambda session: wait_for_rollouts(session, resources, timeout_s, output))
 
-    async def work(session: Session) -> None:
-        refs = [
-            ObjectRef(kind, session.namespace, name)
-            async for kind, name, _ in _get_workloads(session, resources)
-        ]
-        waits = [_wait_for_rollout(ref, is_shown=output == "table") for ref in refs]
-        done = []
-        async for ref in wait_for_conditions(
-            session, waits, "rolled out", cluster.timeout_s(_TIMEOUT_S)
-        ):
-            done.append(ref.reference)
-            if output == "name":
-                print_line(ref.reference)
-        if output in ("json", "yaml"):
-            print_list("rolled_out", done, output)
 
-    cluster.run(work)
+async def wait_for_rollouts(
+    session: Session, resources: Sequence[str], timeout_s: float, output: Output
+) -> None:
+    """Print the progress of workloads until all are rolled out. Raises `DecubeError`."""
+    refs = [
+        ObjectRef(kind, session.namespace, name)
+        async for kind, name, _ in _get_workloads(session, resources)
+    ]
+    waits = [_wait_for_rollout(ref, is_shown=output == "table") for ref in refs]
+    done = []
+    async for ref in wait_for_conditions(session, waits, "rolled out", timeout_s):
+        done.append(ref.reference)
+        if output == "name":
+            print_line(ref.reference)
+    if output in ("json", "yaml"):
+        print_list("rolled_out", done, output)
 
 
 @app.command
@@ -118,16 +121,8 @@ def undo(
 
     async def work(session: Session) -> None:
         async for kind, name, obj in _get_workloads(session, resources):
-            revisions = await read_revisions(session, obj)
-            if obj["spec"].get("paused") and not to_revision:
-                revision = _find_revision_before_template(revisions)
-                report(
-                    f"warning: {kind.reference(name)} is paused: it gets the template of revision "
-                    f"{revision.number}, but its pods are not replaced yet",
-                    "`decube rollout resume` replaces them; --to-revision chooses another revision",
-                )
-            else:
-                revision = _find_revision(revisions, to_revision)
+            _reject_paused(kind, obj)
+            revision = _find_revision(await read_revisions(session, obj), to_revision)
             patched = await _patch_workload(session, kind, name, revision.patch)
             _print_result(kind, patched, f"rolled back to revision {revision.number}", output)
 
@@ -142,14 +137,13 @@ def restart(*resources: Targets, cluster: Cluster = Cluster(), output: Output = 
 
         decube rollout restart deploy/web
     """
+    _patch_spec(cluster, resources, restart_patch(), "restarted", output)
+
+
+def restart_patch() -> Object:
+    """Return the change of a workload's `spec` that replaces its pods."""
     annotations = {_RESTARTED_AT: SystemClock().now().isoformat(timespec="seconds")}
-    _patch_spec(
-        cluster,
-        resources,
-        {"template": {"metadata": {"annotations": annotations}}},
-        "restarted",
-        output,
-    )
+    return {"template": {"metadata": {"annotations": annotations}}}
 
 
 @app.command
@@ -178,7 +172,7 @@ def _wait_for_rollout(ref: ObjectRef, *, is_shown: bool) -> WaitCondition:
     """Return a condition for a finished rollout, which prints each change of progress."""
     last = ""
 
-    def is_finished(obj: "Object | None") -> bool:
+    def is_finished(obj: Object | None) -> bool:
         nonlocal last
         if obj is None:
             raise NotFound(f"{ref.reference} was deleted")
@@ -195,24 +189,27 @@ def _patch_spec(
     cluster: Cluster, resources: Sequence[str], spec: dict[str, Any], verb: str, output: str
 ) -> None:
     async def work(session: Session) -> None:
-        async for kind, name, _ in _get_workloads(session, resources):
+        async for kind, name, obj in _get_workloads(session, resources):
+            if "template" in spec:
+                _reject_paused(kind, obj)
             if "paused" in spec and kind.name != "Deployment":
                 raise Invalid(f"{kind.reference(name)} cannot be {verb}: only deployments can")
             patched = await _patch_workload(session, kind, name, {"spec": spec})
             _print_result(kind, patched, verb, output)
-            # kubectl rejects this, but scripts for released versions pause, restart and resume.
-            if "template" in spec and patched["spec"].get("paused"):
-                report(
-                    f"warning: {kind.reference(name)} is paused, so its pods are not replaced yet",
-                    "`decube rollout resume` replaces them",
-                )
 
     cluster.run(work)
 
 
+def _reject_paused(kind: ApiResource, obj: Object) -> None:
+    """Raise `Invalid` for a paused Deployment, as kubectl does: no pod would be replaced."""
+    if obj["spec"].get("paused"):
+        reference = kind.reference(obj["metadata"]["name"])
+        raise Invalid(f"{reference} is paused", hint="run `decube rollout resume` first")
+
+
 async def _patch_workload(
-    session: Session, kind: "ApiResource", name: str, patch: "Object | list[Object]"
-) -> "Object":
+    session: Session, kind: ApiResource, name: str, patch: Object | list[Object]
+) -> Object:
     """Send a JSON patch (a list) or a strategic merge patch, and return the object."""
     path = kind.resource.path(session.namespace, name)
     media_type = _JSON_PATCH if isinstance(patch, list) else STRATEGIC_MERGE_PATCH
@@ -220,7 +217,7 @@ async def _patch_workload(
     return patched
 
 
-def _print_result(kind: "ApiResource", obj: "Object", verb: str, output: str) -> None:
+def _print_result(kind: ApiResource, obj: Object, verb: str, output: str) -> None:
     if output in ("json", "yaml"):
         obj["metadata"].pop("managedFields", None)
         print_object(obj, output)
@@ -230,7 +227,7 @@ def _print_result(kind: "ApiResource", obj: "Object", verb: str, output: str) ->
 
 async def _get_workloads(
     session: Session, resources: Sequence[str]
-) -> AsyncIterator[tuple["ApiResource", str, "Object"]]:
+) -> AsyncIterator[tuple[ApiResource, str, Object]]:
     """Yield the resource, name and object of each named workload, which must exist."""
     for kind, names in parse_named_targets(await session.kinds(), resources):
         if kind.name not in _KINDS or kind.group != "apps":
@@ -247,6 +244,15 @@ def rollout_status(kind: str, obj: dict[str, Any]) -> tuple[bool, str]:
 
     Raises `Unavailable` if it exceeded its progress deadline.
     """
+    if is_replicated_database(obj):
+        database = status_of(obj)
+        if database.state == "Failed":
+            raise Unavailable(database.detail, hint=database.next_step)
+        return is_rolled_out(database), database.detail
+    return _rollout_status_of_pods(kind, obj)
+
+
+def _rollout_status_of_pods(kind: str, obj: dict[str, Any]) -> tuple[bool, str]:
     spec, status = obj["spec"], obj.get("status") or {}
     if obj["metadata"].get("generation", 0) > status.get("observedGeneration", 0):
         return False, "the change is not processed yet"
@@ -287,12 +293,10 @@ class Revision(NamedTuple):
     number: int
     cause: str
     images: str
-    patch: "Object | list[Object]"
-    is_in_template: bool = False
-    """Whether it has the present template of its Deployment."""
+    patch: Object | list[Object]
 
 
-async def read_revisions(session: Session, obj: "Object") -> list[Revision]:
+async def read_revisions(session: Session, obj: Object) -> list[Revision]:
     """Return a workload's revisions from its ReplicaSets or ControllerRevisions, oldest first."""
     from decube.client.kubernetes.resource import Resource
     from decube.kube.metadata import controller_of
@@ -326,17 +330,7 @@ def _find_revision(revisions: list[Revision], number: int) -> Revision:
     )
 
 
-def _find_revision_before_template(revisions: list[Revision]) -> Revision:
-    """Return the newest revision with another template than the present one. Raises `NotFound`.
-
-    A template that changed during a pause has no revision yet, so this is then the running one.
-    """
-    if others := [revision for revision in revisions if not revision.is_in_template]:
-        return others[-1]
-    raise NotFound("there is no previous revision", hint=_HISTORY_HINT)
-
-
-def _revision_from_replica_set(deployment: "Object", obj: "Object") -> Revision | None:
+def _revision_from_replica_set(deployment: Object, obj: Object) -> Revision | None:
     from decube.kube.workloads import (
         REVISION_ANNOTATION,
         TEMPLATE_HASH_LABEL,
@@ -356,10 +350,10 @@ def _revision_from_replica_set(deployment: "Object", obj: "Object") -> Revision 
         {"op": "add", "path": "/metadata/annotations", "value": restored},
     ]
     cause, images = annotations.get(_CHANGE_CAUSE, ""), _format_container_images(template)
-    return Revision(int(number), cause, images, patch, template == deployment["spec"]["template"])
+    return Revision(int(number), cause, images, patch)
 
 
-def _revision_from_controller_revision(obj: "Object") -> Revision:
+def _revision_from_controller_revision(obj: Object) -> Revision:
     cause = (obj["metadata"].get("annotations") or {}).get(_CHANGE_CAUSE, "")
     return Revision(
         obj["revision"],
@@ -369,5 +363,5 @@ def _revision_from_controller_revision(obj: "Object") -> Revision:
     )
 
 
-def _format_container_images(template: "PodTemplateSpec") -> str:
+def _format_container_images(template: PodTemplateSpec) -> str:
     return ",".join(container["image"] for container in template["spec"]["containers"])

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 from cyclopts import App, Parameter
 
+from decube.cli.kubernetes.manifests import FIELD_MANAGER
+from decube.cli.kubernetes.options import Cluster, Session
 from decube.cli.options import Output
-from decube.cli.orchestrator.manifests import FIELD_MANAGER
-from decube.cli.orchestrator.options import Cluster, Session
 from decube.cli.parsing.values import ALLOW_EMPTY
 from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import Invalid
@@ -48,9 +48,7 @@ def run(
 ) -> None:
     """Run an image in a pod, or in several with --replicas.
 
-    Write the container's options after --. An unknown option directly after the
-    image goes to the container with a warning, unless it is a misspelled option of
-    this command or one of kubectl's, such as --dry-run, or --image is given.
+    Write the container's options after --.
 
     To run a published job on an executor, use `decube jobs run`.
 
@@ -118,14 +116,14 @@ def _name_from_image(image: str) -> str:
     return name
 
 
-def _parse_env_option(text: str) -> "EnvVar":
+def _parse_env_option(text: str) -> EnvVar:
     key, equals, value = text.partition("=")
     if not equals or not key:
         raise Invalid(f'--env "{text}" is not KEY=VALUE', field="env")
     return {"name": key, "value": value}
 
 
-def _build_pod(name: str, container: "Container") -> "Pod":
+def _build_pod(name: str, container: Container) -> Pod:
     return {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -134,7 +132,7 @@ def _build_pod(name: str, container: "Container") -> "Pod":
     }
 
 
-def _build_deployment(name: str, container: "Container", replicas: int) -> "Deployment":
+def _build_deployment(name: str, container: Container, replicas: int) -> Deployment:
     labels = {"app": name}
     return {
         "apiVersion": "apps/v1",
@@ -148,7 +146,7 @@ def _build_deployment(name: str, container: "Container", replicas: int) -> "Depl
     }
 
 
-def _build_service(name: str, port: int) -> "Service":
+def _build_service(name: str, port: int) -> Service:
     labels = {"app": name}
     return {
         "apiVersion": "v1",

@@ -1,11 +1,13 @@
 """`decube scale`: sets the replica count through the `scale` subresource."""
 
+from collections.abc import Sequence
 from typing import Annotated
 
 from cyclopts import App, Parameter
 
+from decube.cli.kubernetes.options import Cluster, Session, Targets, parse_named_targets
 from decube.cli.options import Output
-from decube.cli.orchestrator.options import Cluster, Session, Targets, parse_named_targets
+from decube.cli.terminal.confirmation import Yes, confirm, is_interactive
 from decube.cli.terminal.errors import report_error
 from decube.cli.terminal.output import print_line, print_list
 from decube.kit.errors import DecubeError, Invalid
@@ -17,10 +19,13 @@ app = App(name="scale", version_flags=[])
 def scale(
     *resources: Targets,
     replicas: Annotated[int, Parameter(help="The number of pods.")],
+    yes: Yes = False,
     cluster: Cluster = Cluster(),
     output: Output = "table",
 ) -> int:
     """Change the number of pods of deployments, replica sets or stateful sets.
+
+    On a terminal, it asks first if a stateful set would delete bound claims.
 
     For example:
 
@@ -29,6 +34,8 @@ def scale(
     """
     if replicas < 0:
         raise Invalid("--replicas must not be negative", field="replicas")
+    if is_interactive() and not yes:
+        _confirm_lost_claims(cluster, resources, replicas)
 
     async def work(session: Session) -> int:
         codes, scaled = [], []
@@ -55,3 +62,23 @@ def scale(
         return codes[0] if codes else 0
 
     return cluster.run(work)
+
+
+def _confirm_lost_claims(cluster: Cluster, resources: Sequence[str], replicas: int) -> None:
+    if claims := cluster.run(lambda session: _show_lost_claims(session, resources, replicas)):
+        confirm(f"delete {claims}", yes=False)
+
+
+async def _show_lost_claims(session: Session, resources: Sequence[str], replicas: int) -> str:
+    """Show the claims that `whenScaled: Delete` removes, and return their count, or ""."""
+    from decube.cli.orchestrator.operations import claim_deletions
+    from decube.kube.deleted_volumes.types import DeletionTarget
+
+    targets = [
+        DeletionTarget(kind.plural, name, kind.group, session.namespace, replicas)
+        for kind, names in parse_named_targets(await session.kinds(), resources)
+        if kind.plural == "statefulsets"
+        for name in names
+    ]
+    claims = await claim_deletions.read_affected_claims(session, targets) if targets else []
+    return claim_deletions.show_affected_claims(claims) if claims else ""

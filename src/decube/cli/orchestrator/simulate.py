@@ -13,11 +13,10 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from cyclopts import App, Parameter
 
+from decube.cli.kubernetes.connection import find_client_config
+from decube.cli.kubernetes.manifests import Files, Recursive, read_objects, resolve_manifests
 from decube.cli.options import Output, Server
 from decube.cli.orchestrator.apply import apply_manifest
-from decube.cli.orchestrator.connection import find_client_config
-from decube.cli.orchestrator.manifest_scalars import settle_scalars
-from decube.cli.orchestrator.manifests import Files, Recursive, read_objects, resolve_manifests
 from decube.cli.terminal.output import log_to_stderr, print_line, print_object
 from decube.cli.terminal.progress import progress_bar, sleep_between_polls
 from decube.cli.terminal.table import print_table
@@ -48,7 +47,7 @@ class NodeSize:
     memory_gib: Annotated[int, Parameter(help="The memory of each node.")] = 64
     max_pods: Annotated[int, Parameter(help="The pods that fit on a node.")] = 110
 
-    def validated(self, count: int, name: str = "simulated") -> "SimulatedNodeTemplate":
+    def validated(self, count: int, name: str = "simulated") -> SimulatedNodeTemplate:
         """Validate the capacity and node count, and return a node template. Raises `Invalid`."""
         from decube.agent.simulation.nodes import NODES_MAX, PODS_MAX, SimulatedNodeTemplate
 
@@ -219,11 +218,11 @@ def _load_test_deployment(pods: int, cpu: str, memory: str) -> tuple[str, dict[s
 
 async def _run_simulation(
     kubeconfig: Path,
-    shape: "SimulatedNodeTemplate",
+    shape: SimulatedNodeTemplate,
     count: int,
     objects: list[tuple[str, dict[str, Any]]],
     registered: Callable[[int], None],
-) -> "SimulationResult":
+) -> SimulationResult:
     from decube.agent.simulation.capacity_planning import (
         run_simulation,
         wait_for_default_service_account,
@@ -235,7 +234,6 @@ async def _run_simulation(
     api = KubernetesClient(load_client_config(kubeconfig))
     await wait_for_default_service_account(api)
     manifests = resolve_manifests(await discover_resources(api), objects, "", "default")
-    manifests = await settle_scalars(api, manifests)
 
     async def create() -> None:
         for namespace in dict.fromkeys(
@@ -252,7 +250,7 @@ async def _run_simulation(
         api.close()
 
 
-def _print_report(trial: "SimulationResult") -> None:
+def _print_report(trial: SimulationResult) -> None:
     """Print how many pods were scheduled, how full the nodes are, and why pods are pending."""
     usage, seconds = trial
     scheduled = usage.running + usage.ended
@@ -293,7 +291,7 @@ def _temporary_server() -> Iterator[Path]:
                 process.wait()
 
 
-def _wait_for_kubeconfig(process: "subprocess.Popen[bytes]", file: Path, log: Path) -> Path:
+def _wait_for_kubeconfig(process: subprocess.Popen[bytes], file: Path, log: Path) -> Path:
     deadline = time.monotonic() + _START_S_MAX
     while not file.exists():
         if process.poll() is not None or time.monotonic() > deadline:

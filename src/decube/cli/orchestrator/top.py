@@ -6,8 +6,7 @@ from urllib.parse import urlencode
 
 from cyclopts import App, Parameter
 
-from decube.cli.options import Output, Server
-from decube.cli.orchestrator.options import (
+from decube.cli.kubernetes.options import (
     AllNamespaces,
     Cluster,
     Selector,
@@ -15,6 +14,7 @@ from decube.cli.orchestrator.options import (
     Targets,
     parse_one_target,
 )
+from decube.cli.options import Output, Server
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_list, print_object
 from decube.cli.terminal.table import print_table

@@ -1,6 +1,6 @@
 """Lists the local volumes of a cluster: PersistentVolumes and orphaned directories."""
 
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from decube.client.kubernetes.client import KubernetesClient
 from decube.kit.errors import Conflict, Invalid, NotFound
@@ -11,17 +11,15 @@ from decube.kube.local_volumes import (
     VolumeDirectoryState,
     is_local_path_volume,
     is_local_pv_data_deletion_requested,
-    local_volume_path_and_affinity,
-    new_local_volume_metadata,
     node_name_of_local_volume,
     orphaned_volume_directories,
     to_on_disk_volume_record,
+    to_persistent_volume,
     volume_directory_state,
 )
 from decube.kube.metadata import name_of
-
-_UNKNOWN_SIZE: Final = "1Gi"
-"""Local volumes have no quota, so the size only informs."""
+from decube.kube.replicated_volumes import is_copy
+from decube.kube.volume_kinds import kind_on_node
 
 
 class LocalVolume(NamedTuple):
@@ -39,29 +37,28 @@ class LocalVolume(NamedTuple):
 
     @property
     def status(self) -> str:
-        """`Orphaned`, `Deleting`, `Missing`, or the phase of its PersistentVolume."""
+        """`Orphaned`, `Deleting`, `Missing`, `Copy`, or the phase of its PersistentVolume."""
         if self.volume is None:
             return "Orphaned"
         if is_local_pv_data_deletion_requested(self.volume):
             return "Deleting"
         if volume_directory_state(self.volume) == VolumeDirectoryState.MISSING:
             return "Missing"
+        if is_copy(self.volume):
+            return "Copy"
         return str(self.volume["status"].get("phase", "Pending"))
+
+    @property
+    def kind(self) -> str:
+        """How its node stores it. Before the first use, how the node is going to."""
+        if self.volume and volume_directory_state(self.volume) == VolumeDirectoryState.PRESENT:
+            return str(kind_on_node(self.volume))
+        return str(self.record.kind)
 
     def to_persistent_volume(self, policy: str) -> PersistentVolume:
         """Build a PersistentVolume for an orphaned volume directory."""
-        return {
-            "metadata": new_local_volume_metadata(
-                self.node, self.name, VolumeDirectoryState.PRESENT, self.record.generation
-            ),
-            "spec": {
-                "capacity": {"storage": self.record.capacity or _UNKNOWN_SIZE},
-                "accessModes": list(self.record.access_modes) or ["ReadWriteOnce"],
-                "storageClassName": self.record.storage_class or "local",
-                "persistentVolumeReclaimPolicy": policy,
-                **local_volume_path_and_affinity(self.node, self.name),
-            },
-        }
+        state = VolumeDirectoryState.PRESENT
+        return to_persistent_volume(self.name, self.node, self.record, policy, state)
 
 
 async def read_inventory(api: KubernetesClient) -> list[LocalVolume]:

@@ -1,24 +1,29 @@
-"""`decube volumes`: local PersistentVolumes, and orphaned volume directories on nodes."""
+"""`decube volumes`: local PersistentVolumes, deleted ones, and orphaned directories on nodes."""
 
 from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated
 
 from cyclopts import App, Parameter
 
+from decube.cli.kubernetes.options import Cluster, Session
 from decube.cli.options import Output
-from decube.cli.orchestrator.options import Cluster, Session
-from decube.cli.terminal.confirmation import Yes, confirm
+from decube.cli.orchestrator import volume_snapshots
+from decube.cli.orchestrator.operations.copies import promote, read_copies
+from decube.cli.orchestrator.volume_conversion import convert
+from decube.cli.terminal.confirmation import Yes, confirm, is_interactive
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import format_size, print_line, print_list, print_object
 from decube.cli.terminal.table import print_table
-from decube.kit.errors import Conflict, Invalid, NotFound
+from decube.kit.errors import Conflict, DecubeError, Denied, Invalid, NotFound, Unimplemented
 from decube.kit.text import count_of
 
 if TYPE_CHECKING:
     from decube.backups.types import Move
+    from decube.cli.orchestrator.operations.volume_details import VolumeRow
     from decube.cli.orchestrator.volume_inventory import LocalVolume
     from decube.client.kubernetes.client import KubernetesClient
     from decube.kube.api import ObjectReference, PersistentVolume, PersistentVolumeClaim
+    from decube.kube.deleted_volumes.types import DeletedVolume
 
 Name = Annotated[str, Parameter(help="The volume, as `decube volumes list` shows it.")]
 OnNode = Annotated[str, Parameter(help="The node, if several have a directory with this name.")]
@@ -30,48 +35,106 @@ FromNode = Annotated[str, Parameter(name="--from", help="Take all volumes of thi
 DryRun = Annotated[bool, Parameter(negative=(), help="Only show what would happen.")]
 Wait = Annotated[bool, Parameter(help="Wait for the end; it also continues without this command.")]
 app = App(name="volumes", help="Manage the volumes on the disks of nodes.", version_flags=[])
+app.command(promote)
+app.command(volume_snapshots.app)
+app.command(volume_snapshots.clone)
 
 
 @app.command(name="list")
-def list_(*, cluster: Cluster = Cluster(), output: Output = "table") -> None:
+def list_(
+    *,
+    deleted: Annotated[
+        bool, Parameter(negative=(), help="Only the deleted volumes, which can be undeleted.")
+    ] = False,
+    cluster: Cluster = Cluster(),
+    output: Output = "table",
+) -> None:
     """List the volumes on the disks of nodes.
 
     USED is what a volume occupies on its node, if that responds. The files of an
     Orphaned volume exist without a PersistentVolume, for example after a restore.
-    The directory of a Missing one has vanished.
+    The directory of a Missing one has vanished. A replicated volume has its Copy on
+    a second node, and COPY shows the age of that. Deleted volumes follow in a table
+    of their own. A team's member sees the volumes of the claims in its namespace.
 
     For example:
 
         decube volumes list
+        decube volumes list --deleted -n shop
     """
+    from decube.cli.orchestrator.operations.deleted_volumes import print_deleted, read_deleted
+    from decube.cli.orchestrator.operations.volume_details import read_volumes_of_claims
+
+    if deleted:
+        print_deleted(cluster.run(lambda session: read_deleted(session, cluster.namespace)), output)
+        return
+    try:
+        namespace, volumes = "", cluster.run(_read_local_volumes)
+    except Denied:
+        namespace, volumes = cluster.effective_namespace(), cluster.run(read_volumes_of_claims)
+    _print_existing(cluster, namespace, volumes, output)
+    if output == "table":
+        with suppress(DecubeError):  # for example, an older server
+            if gone := cluster.run(lambda session: read_deleted(session, namespace)):
+                print_line("\nDeleted, until they expire or `decube volumes undelete` is used:")
+                print_deleted(gone, output)
+
+
+async def _read_local_volumes(session: Session) -> list[VolumeRow]:
+    from decube.cli.orchestrator.operations.volume_details import VolumeRow
+    from decube.cli.orchestrator.volume_inventory import read_inventory
+
+    return [
+        VolumeRow(
+            *(local.name, local.node, local.status),
+            *(local.record.claim, local.record.capacity, local.is_bound),
+            kind=local.kind,
+        )
+        for local in await read_inventory(session.api)
+    ]
+
+
+def _print_existing(
+    cluster: Cluster, namespace: str, volumes: list[VolumeRow], output: str
+) -> None:
+    """Print the volumes of the cluster, or those of a namespace, whose users cannot ask nodes."""
+    import msgspec
+
     from decube.cli.orchestrator.operations.moves import format_age
     from decube.cli.orchestrator.operations.volume_details import read_last_backups, read_sizes
-    from decube.cli.orchestrator.volume_inventory import read_inventory
     from decube.model.timestamps import rfc3339
 
-    volumes = cluster.run(lambda session: read_inventory(session.api))
     if output == "name":
-        for local in volumes:
-            print_line(local.name)
+        for name in filter(None, (volume.name for volume in volumes)):
+            print_line(name)
         return
-    sizes = cluster.run(lambda session: read_sizes(session, {local.node for local in volumes}))
-    backups = cluster.run(read_last_backups) if volumes else {}
+    nodes = set() if namespace else {volume.node for volume in volumes}
+    sizes = cluster.run(lambda session: read_sizes(session, nodes))
+    backups = cluster.run(lambda session: read_last_backups(session, namespace)) if volumes else {}
+    copies = cluster.run(lambda session: read_copies(session, namespace)) if volumes else {}
+    has_images = any(volume.kind not in ("", "directory") for volume in volumes)
     objects, rows = [], []
-    for local in volumes:
-        size, claim = sizes.get((local.node, local.name)), local.record.claim
-        saved_at = backups.get(claim) if backups and local.is_bound else None
-        fields = {"name": local.name, "node": local.node, "status": local.status, "claim": claim}
-        fields["capacity"] = local.record.capacity
-        objects.append(
-            {**fields, "used_bytes": size, "last_backup": saved_at and rfc3339(saved_at)}
-        )
-        never = "never" if backups is not None and local.is_bound else ""
+    for volume in volumes:
+        size, is_bound = sizes.get((volume.node, volume.name)), volume.is_bound
+        saved_at = backups.get(volume.claim) if backups and is_bound else None
+        last_backup = saved_at and rfc3339(saved_at)
+        fields = volume._asdict()
+        del fields["is_bound"]
+        objects.append({**fields, "used_bytes": size, "last_backup": last_backup})
+        del fields["kind"]
+        if copy := copies.get(volume.claim) if is_bound else None:
+            objects[-1]["copy"] = msgspec.to_builtins(copy)
+        never = "never" if backups is not None and is_bound else ""
         age = f"{format_age(saved_at)} ago" if saved_at else never
         rows.append([*fields.values(), "" if size is None else format_size(size), age])
+        rows[-1] += [volume.kind] if has_images else []
+        rows[-1] += [copy.describe() if copy else ""] if copies else []
     if output in ("json", "yaml"):
         print_list("volumes", objects, output)
     else:
-        columns = ("NAME", "NODE", "STATUS", "CLAIM", "CAPACITY", "USED", "LAST BACKUP")
+        columns = ["NAME", "NODE", "STATUS", "CLAIM", "CAPACITY", "USED", "LAST BACKUP"]
+        columns += ["KIND"] if has_images else []
+        columns += ["COPY"] if copies else []
         print_table(columns, [[cell or "-" for cell in row] for row in rows])
 
 
@@ -111,7 +174,7 @@ def move(
         volume="", node=to, keeps_source=keep_source, ignores_budgets=ignore_budgets
     )
 
-    async def work(session: Session) -> "list[Move]":
+    async def work(session: Session) -> list[Move]:
         claims = await moves.select_claims(session, claim, from_)
         plans = await moves.plan_moves(session, claims, request)
         return plans if dry_run else await moves.run_moves(session, plans, wait=wait)
@@ -119,6 +182,9 @@ def move(
     results = cluster.run(work)
     moves.print_moves(results, output)
     moves.require_success(results)
+
+
+app.command(convert)
 
 
 @app.command
@@ -138,8 +204,8 @@ def recover(
     """Bring the volume of a lost node back from its last backup, on another node.
 
     It says how old the data is, and asks first. The pods start on the new node,
-    with the volumes that they share. If the lost node returns, its copy stays
-    as a Released volume, which no pod mounts.
+    with the volumes that they share. Lost images of the namespace come back too.
+    If the node returns, its copy stays as a Released volume, which no pod mounts.
 
     For example:
 
@@ -159,11 +225,72 @@ def recover(
         for plan in plans:
             report(f"recovering {moves.describe_plan(plan)}")
         confirm("continue without all that was written after the backup", yes=yes)
-        results = cluster.run(lambda session: moves.run_moves(session, plans, wait=wait))
+        results = cluster.run(lambda session: moves.run_recoveries(session, plans, wait=wait))
     moves.print_moves(results, output)
     moves.require_success(results)
     if left := set(claims) - {(plan.namespace, name) for plan in plans for name in plan.claims}:
         raise Conflict(f"{count_of(len(left), 'volume')} of {from_} cannot be recovered")
+
+
+@app.command
+def undelete(
+    name: ClaimName,
+    /,
+    *,
+    claim: Annotated[
+        str, Parameter(help="NAME or NAMESPACE/NAME of the claim; by default the last one.")
+    ] = "",
+    replace: Annotated[
+        bool,
+        Parameter(negative=(), help="If the claim exists, delete its volume and its pods."),
+    ] = False,
+    node: OnNode = "",
+    dry_run: DryRun = False,
+    yes: Yes = False,
+    cluster: Cluster = Cluster(),
+    output: Output = "table",
+) -> None:
+    """Bring a deleted volume back, with its claim and its files.
+
+    A node keeps a deleted volume for 7 days, or until its disk runs low. The claim
+    gets its labels and annotations again, so Helm and `decube deploy` continue with
+    it. If a redeployment has made a new claim, use --replace: the replaced volume
+    can be undeleted in turn. After the deletion of a namespace, only a cluster
+    administrator can undelete its volumes.
+
+    For example:
+
+        decube volumes undelete data-db-0 -n shop
+        decube volumes undelete data-db-0 -n shop --replace
+        decube volumes undelete pvc-0a1b2c3d --claim shop/old-data
+    """
+    import msgspec
+
+    from decube.cli.orchestrator.operations import deleted_volumes as deleted
+    from decube.kube.deleted_volumes.types import UndeleteRequest
+
+    found = cluster.run(lambda s: deleted.require_deleted(s, name, cluster.namespace, node))
+    namespace, _, claim = claim.rpartition("/")
+    request = UndeleteRequest(claim=claim, namespace=namespace, replace=replace, dry_run=True)
+    result = cluster.run(lambda session: deleted.undelete(session, found, request))
+    target = f"{result.namespace}/{result.claim}"
+    if not dry_run:
+        if result.changes_owner and is_interactive():
+            confirm(f"give the present {result.namespace} the files of another namespace", yes=yes)
+        if result.replaced_volume:
+            pods = f", and its pods {', '.join(result.deleted_pods)}" * bool(result.deleted_pods)
+            confirm(f"delete the present volume of {target}{pods}", yes=yes)
+        request = msgspec.structs.replace(request, dry_run=False)
+        result = cluster.run(lambda session: deleted.undelete(session, found, request))
+    if output in ("json", "yaml"):
+        print_object(msgspec.to_builtins(result), output)
+        return
+    for note in result.notes:
+        report(note)
+    if result.replaced_volume and not dry_run:
+        report(f"the replaced volume {result.replaced_volume} can be undeleted in turn")
+    text = f"({deleted.describe(found)}) belongs to the claim {target}" + " (dry run)" * dry_run
+    _print_result(found.name, text, {}, output)
 
 
 @app.command
@@ -214,19 +341,48 @@ def remove(
     cluster: Cluster = Cluster(),
     output: Output = "table",
 ) -> None:
-    """Delete an orphaned or released volume with all its files.
+    """Erase a deleted, orphaned or released volume for good.
 
     The agent of its node deletes them, as soon as it runs. If the node was retired or
-    deleted, the files stay on that machine.
+    deleted, the files stay on that machine. A deleted volume can also be named by its
+    claim, and needs only a role in its namespace.
 
     For example:
 
         decube volumes remove pvc-0a1b2c3d
+        decube volumes remove data-db-0 -n shop
     """
+    from decube.cli.orchestrator.operations.deleted_volumes import find_deleted
+
+    found = None
+    with suppress(Unimplemented, Denied):
+        found = cluster.run(lambda session: find_deleted(session, name, cluster.namespace, node))
+    if found is None or found.is_retained:
+        _remove_unclaimed(found.name if found else name, node, cluster, output, yes=yes)
+    else:
+        _purge(found, cluster, output, yes=yes)
+
+
+def _purge(volume: DeletedVolume, cluster: Cluster, output: str, *, yes: bool) -> None:
+    from decube.cli.orchestrator.operations.deleted_volumes import describe, purge
+
+    claim = f" of {volume.namespace}/{volume.claim}" * bool(volume.claim)
+    confirm(f"erase the deleted volume {volume.name}{claim} ({describe(volume)}) for good", yes=yes)
+    cluster.run(lambda session: purge(session, volume))
+    result = "is erased" if volume.expires_at else f"is being deleted on the node {volume.node}"
+    _print_result(volume.name, result, {"node": volume.node}, output)
+
+
+def _remove_unclaimed(name: str, node: str, cluster: Cluster, output: str, *, yes: bool) -> None:
     from decube.cli.orchestrator.volume_inventory import find_volume
+    from decube.kube.deleted_volumes import UNDELETE_FOR
     from decube.kube.kinds import NODES, PERSISTENT_VOLUMES
 
-    local = cluster.run(lambda session: find_volume(session.api, name, node))
+    try:
+        local = cluster.run(lambda session: find_volume(session.api, name, node))
+    except Denied as error:
+        error.details = {"hint": f"{name} is not among those of `decube volumes list --deleted`"}
+        raise
     _require_unbound(local)
     nodes, _ = cluster.run(lambda session: session.api.list(NODES, {}))
     question = f"delete all files of {name} on the node {local.node}"
@@ -244,10 +400,14 @@ def remove(
         if local.volume is None:
             volume = local.to_persistent_volume("Delete")
             volume["spec"]["storageClassName"] = "being-removed"  # No claim must get it.
+            volume["metadata"]["annotations"][UNDELETE_FOR] = "0s"
             volume = await session.api.create(PERSISTENT_VOLUMES, "", volume)
         else:
             patch = {
-                "metadata": {"resourceVersion": local.volume["metadata"]["resourceVersion"]},
+                "metadata": {
+                    "resourceVersion": local.volume["metadata"]["resourceVersion"],
+                    "annotations": {UNDELETE_FOR: "0s"},
+                },
                 "spec": {"persistentVolumeReclaimPolicy": "Delete"},
             }
             volume = await session.api.patch(PERSISTENT_VOLUMES, "", name, patch)
@@ -272,11 +432,15 @@ def recreate(name: Name, *, cluster: Cluster = Cluster(), output: Output = "tabl
     from decube.cli.orchestrator.volume_inventory import find_volume
     from decube.kube.kinds import PERSISTENT_VOLUMES
     from decube.kube.local_volumes import STATE, VolumeDirectoryState
+    from decube.kube.replicated_volumes import copy_node_of
 
     async def work(session: Session) -> None:
         local = await find_volume(session.api, name)
         if local.status != "Missing":
             raise Conflict(f"the directory of {name} is not missing: its status is {local.status}")
+        if local.volume and (node := copy_node_of(local.volume)):
+            text = f"{name} has a copy on {node}, which the empty volume would overwrite"
+            raise Conflict(text, hint=f"use `decube volumes promote {local.record.claim}`")
         patch = {"metadata": {"annotations": {STATE: str(VolumeDirectoryState.PENDING)}}}
         await session.api.patch(PERSISTENT_VOLUMES, "", name, patch)
 
@@ -284,14 +448,17 @@ def recreate(name: Name, *, cluster: Cluster = Cluster(), output: Output = "tabl
     _print_result(name, "starts empty with its next pod", {}, output)
 
 
-def _require_unbound(local: "LocalVolume") -> None:
+def _require_unbound(local: LocalVolume) -> None:
+    if local.status == "Copy":
+        text = f"{local.name} is the copy of a replicated volume"
+        raise Conflict(text, hint="see `decube volumes promote --help`")
     if local.is_bound:
         text = f"{local.name} is bound to the claim {local.record.claim}"
         raise Conflict(text, hint="this command is for orphaned and released volumes")
 
 
 async def _bind_volume_to_claim(
-    api: "KubernetesClient", local: "LocalVolume", namespace: str, name: str
+    api: KubernetesClient, local: LocalVolume, namespace: str, name: str
 ) -> None:
     """Pre-bind a volume to a claim, and create the claim. Both steps are idempotent."""
     from decube.kube.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES
@@ -320,7 +487,7 @@ async def _bind_volume_to_claim(
         await api.call("POST", PERSISTENT_VOLUME_CLAIMS.path(namespace), claim)
 
 
-def _build_claim_for_volume(volume: "PersistentVolume", name: str) -> "PersistentVolumeClaim":
+def _build_claim_for_volume(volume: PersistentVolume, name: str) -> PersistentVolumeClaim:
     spec = volume["spec"]
     return {
         "metadata": {"name": name},

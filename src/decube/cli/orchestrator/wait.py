@@ -8,14 +8,15 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
 from cyclopts import App, Parameter
 
-from decube.cli.options import Output
-from decube.cli.orchestrator.options import (
+from decube.cli.kubernetes.options import (
     Selector,
     Session,
     Targets,
     WaitingCluster,
     parse_targets,
 )
+from decube.cli.kubernetes.references import ObjectRef
+from decube.cli.options import Output
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_list
 from decube.cli.terminal.progress import progress_bar
@@ -23,7 +24,7 @@ from decube.cli.terminal.table import escape_controls, truncate
 from decube.kit.errors import Invalid, NotFound, Unavailable
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.discovery import ApiResource
+    pass
 
 app = App(name="wait", version_flags=[])
 _TIMEOUT_S: Final = 30.0
@@ -160,7 +161,7 @@ def _has_field(path: str, expected: str) -> tuple[Condition, Describer]:
         for name, index in steps:
             try:
                 value = value[name] if name else value[int(index)]
-            except (KeyError, IndexError, TypeError):
+            except KeyError, IndexError, TypeError:
                 return ""
         if value is None:
             return ""
@@ -175,19 +176,6 @@ def _has_field(path: str, expected: str) -> tuple[Condition, Describer]:
         return f"{path} is not set"
 
     return lambda obj: read(obj) == expected if expected else bool(read(obj)), describe
-
-
-class ObjectRef(NamedTuple):
-    """The resource, namespace and name of an object."""
-
-    kind: "ApiResource"
-    namespace: str
-    name: str
-
-    @property
-    def reference(self) -> str:
-        """The object's name with its type, as in `deployment.apps/web`."""
-        return self.kind.reference(self.name)
 
 
 class WaitCondition(NamedTuple):

@@ -4,9 +4,9 @@ from typing import TYPE_CHECKING, Final
 
 from cyclopts import App
 
+from decube.cli.kubernetes.options import Cluster, Session, Targets, parse_one_target
 from decube.cli.options import Output
 from decube.cli.orchestrator.monitoring.deleted_logs import describe_deleted_pod, find_failed_pods
-from decube.cli.orchestrator.options import Cluster, Session, Targets, parse_one_target
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import escape_controls
 
@@ -72,7 +72,7 @@ async def _print_last_failed_pod(session: Session, reference: str) -> None:
         print_line(f"Earlier: {describe_deleted_pod(pod)}; `{command}` shows its last lines")
 
 
-def diagnosis_lines(title: str, diagnosis: "Object") -> "Iterator[str]":
+def diagnosis_lines(title: str, diagnosis: Object) -> Iterator[str]:
     """Yield the chain of causes, and the next step."""
     causes, root_step = diagnosis["causes"], diagnosis["next_step"]
     pending = diagnosis.get("pending", [])

@@ -1,1 +1,1 @@
-"""`decube plan`, which combines manifests, Compose files and operations on nodes."""
+"""Makes and shows plans, for `decube plan` and for the option `--plan` of other commands."""

@@ -2,15 +2,12 @@
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 from cyclopts import Parameter
 
-from decube.cli.orchestrator.manifests import Definitions, read_definitions
+from decube.cli.kubernetes.manifests import Definitions, read_definitions
 from decube.cli.terminal.inputs import InputFile
-
-if TYPE_CHECKING:
-    from decube.cli.applications.deploy import ComposeFiles
 
 PlanFiles = Annotated[
     tuple[Path, ...],
@@ -26,18 +23,12 @@ _COMPOSE_KEYS: Final = r"(?m)^[\"']?(services|include)[\"']?\s*:"
 _MANIFEST_KEYS: Final = r"(?m)^[\"']?(apiVersion|kind)[\"']?\s*:"
 
 
-def read_files(
-    files: Sequence[Path], *, recursive: bool
-) -> "tuple[Definitions, ComposeFiles | None]":
-    """Return the manifests, and the Compose project if there is one. Raises `Invalid`."""
+def read_files(files: Sequence[Path], *, recursive: bool) -> tuple[Definitions, tuple[Path, ...]]:
+    """Return the manifests, and the Compose files. Raises `Invalid`."""
     of_compose = {file: found for file in files if (found := _compose_files(file))}
     others = [file for file in files if file not in of_compose]
     definitions = read_definitions(others, recursive=recursive) if others else Definitions([], [])
-    if not of_compose:
-        return definitions, None
-    from decube.cli.applications.deploy import ComposeFiles
-
-    return definitions, ComposeFiles([path for paths in of_compose.values() for path in paths])
+    return definitions, tuple(path for paths in of_compose.values() for path in paths)
 
 
 def _compose_files(file: Path) -> list[Path]:
@@ -46,7 +37,7 @@ def _compose_files(file: Path) -> list[Path]:
     if str(file) == "-":
         return []
     if file.is_dir():
-        from decube.applications.loader import default_files
+        from decube.applications.compose.loader import default_files
 
         return default_files(file)
     if not file.is_file():  # A pipe can be read only once.

@@ -44,9 +44,7 @@ def apply(
     bodies = []
     for pod in pods:
         with pod.prefix_errors_with_source():
-            body, conflicts = merge_options_into_pod(pod.pod, PodFields(), scope)
-            if conflicts:  # Unlike `create`, this could replace a pod in another namespace.
-                raise conflicts[0]
+            body = merge_options_into_pod(pod.pod, PodFields(), scope)
             validate_pod(_create_request_body(body))
         bodies.append(body)
     client = server.client()

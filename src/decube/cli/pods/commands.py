@@ -20,7 +20,7 @@ from decube.cli.pods.options import (
 from decube.cli.pods.output import POD
 from decube.cli.pods.watch import watch
 from decube.cli.resources import read_all_pages
-from decube.cli.terminal.errors import report, report_error
+from decube.cli.terminal.errors import report_error
 from decube.cli.terminal.output import print_line
 from decube.client.routes import PODS
 from decube.kit.errors import AlreadyExists, Conflict, Invalid
@@ -99,7 +99,7 @@ def create(
 
     The whole file is checked before the first pod is created. Pods that exist
     are reported and stay as they are. The other pods are created.
-    Options add fields to the pods of a file, and replace its own with a warning.
+    Options add fields to the pods of a file, and must not contradict it.
 
     For example:
 
@@ -112,9 +112,7 @@ def create(
     bodies = []
     for pod in pods:
         with pod.prefix_errors_with_source():
-            body, conflicts = merge_options_into_pod(pod.pod, fields, scope)
-            for conflict in conflicts:
-                report(f"warning: pod {body.get('name')}: {conflict}; the option is used")
+            body = merge_options_into_pod(pod.pod, fields, scope)
             if file is not None:
                 validate_pod(body)
         bodies.append(body)

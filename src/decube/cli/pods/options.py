@@ -105,27 +105,21 @@ class PodFields:
         return changed
 
 
-def merge_options_into_pod(
-    pod: Pod, fields: PodFields, scope: NamespaceOption | None
-) -> tuple[Pod, list[Invalid]]:
-    """Return the pod of a file with the fields of options, and an error for each contradiction."""
+def merge_options_into_pod(pod: Pod, fields: PodFields, scope: NamespaceOption | None) -> Pod:
+    """Return the pod of a file with the fields of options. Raises `Invalid` for a contradiction."""
     changed = fields.changed_fields(pod)
     if scope is not None:
         changed["namespace"] = scope.namespace
-    conflicts = []
     for name, value in changed.items():
         given = pod.get(name)
         if isinstance(value, dict):
             option = f"--{name.removesuffix('s')}"
-            conflicts += [
-                _option_conflict_error(f"{name}.{key}", text, option, value.get(key))
-                for key, text in (given or {}).items()
-                if value.get(key) != text
-            ]
+            for key, text in (given or {}).items():
+                if value.get(key) != text:
+                    raise _option_conflict_error(f"{name}.{key}", text, option, value.get(key))
         elif given and given != value:
-            option = f"--{name.replace('_', '-')}"
-            conflicts.append(_option_conflict_error(name, given, option, value))
-    return {**pod, **changed}, conflicts
+            raise _option_conflict_error(name, given, f"--{name.replace('_', '-')}", value)
+    return {**pod, **changed}
 
 
 def _option_conflict_error(field: str, given: str, option: str, value: str | None) -> Invalid:

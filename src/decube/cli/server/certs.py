@@ -25,6 +25,7 @@ from decube.kit.durations import Duration, parse_duration
 from decube.kit.errors import AlreadyExists, Denied, Invalid, Unavailable, system_reason
 from decube.kit.files import replace_file
 from decube.kit.net.addresses import parse_address
+from decube.kit.presence import path_exists
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -165,7 +166,7 @@ def inspect(place: str, /, *, output: ObjectOutput = "table") -> None:
     from decube.kit.crypto.certificates import certificate_info
 
     path = Path(place)
-    certificates = _read_certificates(path) if path.exists() else _fetch_certificates(place)
+    certificates = _read_certificates(path) if path_exists(path) else _fetch_certificates(place)
     _print_certificates([certificate_info(certificate) for certificate in certificates], output)
 
 
@@ -186,11 +187,11 @@ def parse_hosts(arguments: Sequence[str]) -> list[str]:
     return list(dict.fromkeys(hosts))
 
 
-def _write_key_pair(directory: Path, name: str, issued: "PemKeyPair", *, force: bool) -> list[Path]:
+def _write_key_pair(directory: Path, name: str, issued: PemKeyPair, *, force: bool) -> list[Path]:
     """Write NAME.pem and NAME.key. Raises `AlreadyExists` unless `force`, and `Denied`."""
     certificate, key = directory / f"{name}.pem", directory / f"{name}.key"
     for path in (certificate, key):
-        if path.exists() and not force:
+        if path_exists(path) and not force:
             raise AlreadyExists(f"{path} exists already", hint="--force replaces it")
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -201,12 +202,12 @@ def _write_key_pair(directory: Path, name: str, issued: "PemKeyPair", *, force: 
     return [certificate, key]
 
 
-def _read_ca(certificate: Path, key: Path) -> "CertificateAuthority":
+def _read_ca(certificate: Path, key: Path) -> CertificateAuthority:
     """Read the certificate and private key of the CA. Raises `Invalid`."""
     from decube.kit.crypto.ca import CertificateAuthority
     from decube.kit.crypto.certificates import certificate_info, key_matches, read_private_key
 
-    if not certificate.exists():
+    if not path_exists(certificate):
         raise Invalid(
             f"there is no CA: {certificate} does not exist",
             field="dir",
@@ -224,7 +225,7 @@ def _read_ca(certificate: Path, key: Path) -> "CertificateAuthority":
     return CertificateAuthority(first, cast("CertificateIssuerPrivateKeyTypes", signing))
 
 
-def _read_certificates(path: Path) -> "list[x509.Certificate]":
+def _read_certificates(path: Path) -> list[x509.Certificate]:
     """Read the certificates of a file. Raises `Invalid`."""
     from decube.kit.crypto.certificates import read_certificates
 
@@ -258,7 +259,7 @@ def print_written_paths(paths: Sequence[Path], output: ObjectOutput) -> None:
         print_line(f"{path} written")
 
 
-def _print_certificates(certificates: "Sequence[CertificateInfo]", output: ObjectOutput) -> None:
+def _print_certificates(certificates: Sequence[CertificateInfo], output: ObjectOutput) -> None:
     from decube.kit.clock import SystemClock
 
     now = SystemClock().now()
@@ -274,7 +275,7 @@ def _print_certificates(certificates: "Sequence[CertificateInfo]", output: Objec
         )
 
 
-def _describe_certificate(info: "CertificateInfo", now: "datetime") -> dict[str, Any]:
+def _describe_certificate(info: CertificateInfo, now: datetime) -> dict[str, Any]:
     from decube.model.timestamps import rfc3339
 
     return {
@@ -301,7 +302,7 @@ def _format_value(value: object) -> str:
     return str(value)
 
 
-def _fetch_certificates(target: str) -> "list[x509.Certificate]":
+def _fetch_certificates(target: str) -> list[x509.Certificate]:
     """Return the unverified certificate of the server at `HOST:PORT`."""
     from cryptography import x509
 

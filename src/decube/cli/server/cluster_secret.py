@@ -1,24 +1,26 @@
-"""`decube cluster-secret`: saves, shows and rotates the cluster secret in the files of a server."""
+"""`decube cluster-secret`: saves, shows and rotates the cluster secret of a server."""
 
 import os
 import stat
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
 from cyclopts import App, Parameter
 
-from decube.cli.options import ConfigFile, ObjectOutput
+from decube.cli.options import ConfigFile, ObjectOutput, Server
+from decube.cli.server.secret_copy import is_on_this_machine, save_from_server, write_copy
 from decube.cli.server.start import load_settings
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object, write_bytes
-from decube.kit.errors import Denied, Invalid, NotFound, system_reason
+from decube.kit.errors import DecubeError, Denied, Invalid, NotFound, system_reason
+from decube.kit.presence import path_exists
 
 if TYPE_CHECKING:
+    from decube.config.secret_file import SecretLines
     from decube.config.settings import Settings
-    from decube.keyring.secret_file import SecretLines
     from decube.keyring.sources import SecretSources
 
 app = App(
@@ -40,13 +42,14 @@ def save(
     *,
     config: ConfigFile = None,
     data_dir: DataDir = None,
+    server: Server = Server(),
     output: ObjectOutput = "table",
 ) -> None:
     """Save the cluster secret, and the earlier ones that older snapshots need.
 
-    Run it on the server's machine, as the server's user or root, and again after
-    each rotation. Secrets that FILE already has stay in it. Only you can read it.
-    Then keep it on another machine.
+    Run it after `decube login` as a cluster administrator, or on a server as its
+    user or root, and again after each rotation. Secrets that FILE already has stay
+    in it. Only you can read it. Keep it with your passwords, not on a server.
 
     For example:
 
@@ -54,26 +57,15 @@ def save(
         sudo decube cluster-secret save /media/usb/cluster-secret.key
     """
     from decube.keyring.row import secret_id
-    from decube.keyring.sources import read_secret_lines, write_secrets
 
-    listed = _read_cluster_secrets(_secret_sources(load_settings(config, data_dir)))
-    try:
-        file, owner = file.expanduser(), _user_of_sudo()
-        if os.path.lexists(file):
-            if not stat.S_ISREG((status := file.lstat()).st_mode):
-                raise Invalid(
-                    f"{file} is not a regular file",
-                    hint="`decube cluster-secret show --all` prints the secrets",
-                )
-            owner = (status.st_uid, status.st_gid) if os.geteuid() == 0 else None
-            if status.st_size:
-                if not (kept := read_secret_lines(file)).confirmed:
-                    raise Invalid(f"{file} exists and has no secret", hint="choose another file")
-                listed = listed.followed_by(kept)
-        write_secrets(file, listed, owner=owner)
-    except OSError as error:
-        raise Denied(f"cannot write {file}: {system_reason(error)}") from error
-    ids = list(map(secret_id, listed.confirmed))
+    file, ids = file.expanduser(), None
+    if config is None and data_dir is None:
+        ids = _save_from_other_machine(server, file)
+    if ids is None:
+        sources = _secret_sources(load_settings(config, data_dir))
+        listed = _read_cluster_secrets(sources)
+        ids = list(map(secret_id, write_copy(file, listed).confirmed))
+        _note_saved(sources, ids[0])
     if output == "table":
         print_line(f"saved to {file}: the secrets {', '.join(ids)}")
     else:
@@ -106,6 +98,8 @@ def show(
     sources = _secret_sources(load_settings(config, data_dir))
     listed = _read_cluster_secrets(sources)
     secret, *previous = listed.confirmed
+    if all_secrets or _prints_to_file():
+        _note_saved(sources, secret_id(secret))
     if output != "table":
         ids = {"id": secret_id(secret), "previous_ids": list(map(secret_id, previous))}
         earlier = {"previous_secrets": previous} if all_secrets else {}
@@ -163,7 +157,7 @@ def rotate(
         print_object({"id": secret_id(secret), "source": sources.origin}, output)
         return
     print_line(f"cluster secret rotated: its id is {secret_id(secret)}")
-    if settings.store.backend == "auto" or (file.parent / SERVER_STATE_FILE).exists():
+    if settings.store.backend == "auto" or path_exists(file.parent / SERVER_STATE_FILE):
         report("the other servers get it by themselves", _SAVE_HINT)
         return
     report(f"copy {file} to the other servers of the store", _SAVE_HINT)
@@ -181,11 +175,41 @@ def _prints_to_file() -> bool:
         return False
 
 
-def _user_of_sudo() -> tuple[int, int] | None:
-    """Return the user and group that ran `sudo`, who must be able to take the copy away."""
-    user, group = os.environ.get("SUDO_UID", ""), os.environ.get("SUDO_GID", "")
-    is_sudo = os.geteuid() == 0 and user.isdecimal() and group.isdecimal()
-    return (int(user), int(group)) if is_sudo else None
+def _save_from_other_machine(server: Server, file: Path) -> Sequence[str] | None:
+    """Ask the server of a login or an address; return None if this machine's files are meant."""
+    from decube.cli.client_package import is_client_package
+    from decube.client.logins import find_login
+    from decube.client.rest import DEFAULT_ADDRESS
+
+    if is_client_package():
+        return save_from_server(server.client(), file)
+    if server.address is DEFAULT_ADDRESS and find_login(None) is None:
+        return None
+    client = server.client()
+    try:
+        sources = _secret_sources(load_settings(None, None))
+    except Invalid:  # The variables of a laptop need not be those of a server.
+        return save_from_server(client, file)
+    has_own = os.access(sources.secret_file, os.R_OK) or sources.is_configured
+    if has_own and is_on_this_machine(client):
+        return None
+    try:
+        return save_from_server(client, file)
+    except DecubeError as error:
+        if has_own and isinstance(error, NotFound):
+            return None  # Without the orchestrator, a server does not hand out its secret.
+        if has_own:
+            hint = f"for this machine's own secret: --data-dir {sources.data_directory}"
+            error.details = {**error.details, "hint": hint}
+        raise
+
+
+def _note_saved(sources: SecretSources, saved_id: str) -> None:
+    """End the server's problem `SecretNotSaved`. A read-only directory has no running server."""
+    from decube.keyring.sources import note_saved_id
+
+    with suppress(OSError), _as_owner_of(sources.data_directory):
+        note_saved_id(sources.data_directory, saved_id)
 
 
 def _is_private_file_of_root(status: os.stat_result) -> bool:
@@ -225,16 +249,16 @@ def _as_owner_of(directory: Path) -> Iterator[None]:
         os.setgroups(groups)
 
 
-def _secret_sources(settings: "Settings") -> "SecretSources":
-    from decube.daemon.data_directory import choose_path
+def _secret_sources(settings: Settings) -> SecretSources:
+    from decube.config.data_path import choose_path
     from decube.keyring.sources import SecretSources
 
     return SecretSources(settings, choose_path(settings.node.data_dir, os.environ))
 
 
-def _read_cluster_secrets(sources: "SecretSources") -> "SecretLines":
+def _read_cluster_secrets(sources: SecretSources) -> SecretLines:
     """Return the secrets. Raises `NotFound` without one, and `Invalid` for an unclear file."""
-    from decube.keyring.secret_file import CONFIRM_HINT
+    from decube.config.secret_file import CONFIRM_HINT
 
     listed = sources.read().listed
     if listed.lines and not listed.confirmed:

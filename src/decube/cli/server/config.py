@@ -11,9 +11,10 @@ from decube.cli.server.start import StartupOptions
 from decube.cli.terminal.output import print_object
 from decube.cli.terminal.table import print_table
 from decube.config import describe
+from decube.config.changed_defaults import require_long_secret
+from decube.config.load import LoadedSettings
 from decube.config.sections.jobs import JobsSettings
 from decube.config.sections.snapshot import SnapshotSettings
-from decube.config.settings import Settings
 from decube.config.warnings import collect_config_warnings
 
 app = App(name="config", help="Show, check and explain the settings.", version_flags=[])
@@ -33,7 +34,7 @@ def show(
 
         DECUBE_NODE_ID=a decube config show --config config/config.yaml --changed
     """
-    loaded = StartupOptions(config, assignments=assignments).load()
+    loaded = _load(config, assignments)
     if output != "table":
         print_object(describe.nested_values(loaded, changed_only=changed), output)
         return
@@ -57,17 +58,16 @@ def check(
 
     Some problems only appear when the server starts: with addresses, certificates,
     the data directory, the log file, or the connection to a snapshot location.
-    An unsupported type of key is found if its files are readable.
 
     For example:
 
         decube config check --config config/config.yaml
     """
-    loaded = StartupOptions(config, assignments=assignments).load()
+    loaded = _load(config, assignments)
     _validate_snapshot_settings(loaded.settings.snapshot)
     _validate_log_location(loaded.settings.jobs)
+    require_long_secret(loaded.settings)
     warnings = [str(warning) for warning in collect_config_warnings(loaded)]
-    warnings += _validate_keys(loaded.settings)
     if output != "table":
         print_object({"valid": True, "warnings": warnings}, output)
         return
@@ -76,13 +76,8 @@ def check(
         print(f"warning: {warning}")
 
 
-def _validate_keys(settings: Settings) -> list[str]:
-    """Reject a type of key that the ports do not support, and return warnings."""
-    if not settings.security.tls_enabled:
-        return []
-    from decube.serving.supported_keys import check_supported_keys
-
-    return check_supported_keys(settings)
+def _load(config: Path | None, assignments: tuple[str, ...]) -> LoadedSettings:
+    return StartupOptions(config, assignments=assignments).load_with_kept_defaults()
 
 
 def _validate_log_location(settings: JobsSettings) -> None:

@@ -51,7 +51,8 @@ def health(
     if address and data_dir:
         raise Invalid("give either --address or a data directory", field="address")
     if address:
-        problem = _query_port(Server(**vars(credentials), address=address).client(), exclude or "")
+        client = Server(**vars(credentials), address=address).exact_client()
+        problem = _query_port(client, exclude or "")
     else:
         problem = _check_local_health(data_dir, config, credentials, exclude or "")
     if output == "table":
@@ -72,7 +73,7 @@ def _check_local_health(
             return query_health(Path(named).absolute(), excluded)
 
     from decube.cli.server.start import load_settings
-    from decube.daemon import data_directory
+    from decube.config.data_path import choose_path
 
     configured = load_settings(config, data_dir).node.data_dir
     is_selected = bool(configured or config or installed_settings())
@@ -80,7 +81,7 @@ def _check_local_health(
         with suppress(NoServer):
             return query_health(_DIRECTORY_OF_A_CLONE.absolute(), excluded)
     try:
-        return query_health(data_directory.choose_path(configured, os.environ), excluded)
+        return query_health(choose_path(configured, os.environ), excluded)
     except NoServer:
         if is_selected:
             raise
@@ -88,7 +89,7 @@ def _check_local_health(
         address = os.environ.get("DECUBE_ADDRESS") or f"{scheme}://{DEFAULT_ADDRESS}"
         with suppress(DecubeError):
             # A healthy server on another machine must not hide that this one is down.
-            client = Server(**vars(credentials), address=address).client()
+            client = Server(**vars(credentials), address=address).exact_client()
             if client.is_local and client.failover is None:
                 return _query_port(client, excluded)
         raise

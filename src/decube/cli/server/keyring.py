@@ -27,8 +27,16 @@ _STALL_S: Final = 120.0
 """Longer than anything takes that ends by itself: a server's restart, or a pod's next token."""
 _REQUEST_S_MAX: Final = 60.0
 _SHOWN_MAX: Final = 5
+_REMEDIES: Final = {
+    "nodes": "was down, and needs `decube join` with a new token",
+    "executors": "was down, and needs `decube join` with a new token",
+    "pods": "needs a restart",
+    "runs": "could not use the API afterwards",
+    "users": "may need a new login, kubeconfig, token or CA",
+    "values": "has kept the old key",
+}
 _AFTERWARDS: Final = {
-    "cluster-secret": "save the new secret on a server: `decube cluster-secret save FILE`",
+    "cluster-secret": "save the new secret: `decube cluster-secret save FILE`",
     "ca": "create new join tokens; see `decube manual key-rotation#after-a-rotation`",
 }
 
@@ -88,7 +96,7 @@ def finish(
         list[Kind] | None,
         Parameter(negative=(), help="Leave only this kind of dependents behind. Repeatable."),
     ] = None,
-    force: Annotated[bool, Parameter(negative=(), help="Leave all dependents behind.")] = False,
+    force: Annotated[bool, Parameter(negative=(), help="Ignore all kinds.")] = False,
     wait: Wait = True,
     server: Server = Server(),
     output: ObjectOutput = "table",
@@ -96,8 +104,8 @@ def finish(
     """Finish rotations that wait, by default all, although something needs the old key.
 
     Nodes and executors that are left behind must join again, pods must restart,
-    and users need a new kubeconfig. Running servers are never left behind. Without
-    --ignore or --force, it only waits.
+    and users need a new kubeconfig. The command names them. A machine that answers
+    is never left behind. Without --ignore or --force, it only waits.
 
     For example:
 
@@ -113,7 +121,7 @@ def _call(server: Server, method: str, path: str, body: object = None) -> dict[s
         response: dict[str, Any] = server.client(_REQUEST_S_MAX).call(method, path, body=body)
     except (NotFound, Unimplemented) as error:
         raise Unimplemented(
-            "this server cannot replace keys: it has no orchestrator, or is of an earlier release",
+            "this server cannot replace keys: it has no orchestrator",
             hint="see `decube manual key-rotation#without-the-orchestrator`",
         ) from error
     return response
@@ -138,7 +146,8 @@ def _follow(
             raise Conflict(
                 f"the rotation of {', '.join(key['name'] for key in running)} still waits, and "
                 "the old one stays valid",
-                hint="it continues by itself; `decube keyring finish --ignore KIND` stops waiting",
+                hint="it continues by itself; `decube keyring finish --ignore KIND` stops waiting, "
+                "except for machines that answer",
             )
         sleep_between_polls()
         with suppress(Unavailable):  # Servers restart for `etcd-ca`.
@@ -178,3 +187,9 @@ def _print_status(keyring: dict[str, Any], output: str) -> None:
             print_line(escape_controls(f"  {item['kind']}/{item['name']}: {item['reason']}"))
         if more := key["dependent_count"] - len(key["dependents"]):
             print_line(f"  and {more} more")
+    for key in keyring["keys"]:
+        if left_behind := key.get("left_behind"):
+            print_line(f"\nthe last rotation of {key['name']} has left behind:")
+            for dependent in left_behind:
+                remedy = _REMEDIES[dependent.partition("/")[0]]
+                print_line(escape_controls(f"  {dependent}: {remedy}"))

@@ -35,7 +35,7 @@ def status(*, server: Server = Server(), output: Output = "table") -> None:
         decube replication status
         decube replication status --address http://10.0.0.6:8080 -o json
     """
-    _print_replication_state(server.client().call("GET", _ROUTE), output)
+    _print_replication_state(server.exact_client().call("GET", _ROUTE), output)
 
 
 @app.command
@@ -53,7 +53,7 @@ def promote(
 
         decube replication promote --address http://10.0.0.6:8080 --yes
     """
-    client = server.client()
+    client = server.exact_client()
     confirm(f"make {client.address} the primary", yes=yes)
     query = {"force": "true"} if force else None
     _print_replication_state(client.call("POST", f"{_ROUTE}/promote", query=query), output)
@@ -70,7 +70,7 @@ def demote(*, yes: Yes = False, server: Server = Server(), output: Output = "tab
 
         decube replication demote --yes
     """
-    client = server.client()
+    client = server.exact_client()
     confirm(f"stop writes on {client.address}", yes=yes)
     _print_replication_state(client.call("POST", f"{_ROUTE}/demote"), output)
 
@@ -98,7 +98,7 @@ def _print_replication_state(state: Mapping[str, Any], output: OutputFormat) -> 
 
 
 def _describe_replica_state(state: Mapping[str, Any]) -> str:
-    """Describe a standby's copy of the data. Older servers do not report it."""
+    """Describe a standby's copy of the data."""
     if not state.get("has_copy", True):
         return f"no: {state['missing']}"
     copied_at = state.get("copied_at")

@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Final
 
 from decube.cli.parsing.paths import parse_path
-from decube.cli.terminal.errors import report_empty_argument
 from decube.config.load import LoadedSettings, load
 from decube.config.settings import Settings
 from decube.kit.errors import Invalid
@@ -31,8 +30,6 @@ OPTION_KEYS: Final = {
     "--agent": ("orchestrator.enabled", "orchestrator.agent_enabled"),
 }
 _BOOLEAN_OPTIONS: Final = frozenset({"--agent", "--orchestrator"})
-_PATH_OPTIONS: Final = frozenset({"--config", "--data-dir"})
-"""Empty, they override the environment and the file with the built-in default."""
 
 
 @dataclass(frozen=True)
@@ -42,8 +39,6 @@ class StartupOptions:
     config: Path | None = None
     options: tuple[tuple[str, str], ...] = ()
     assignments: tuple[str, ...] = ()
-    empty_options: tuple[str, ...] = ()
-    """Those that select their default by an empty value."""
 
     def load(self, environment: Mapping[str, str] = os.environ) -> LoadedSettings:
         """Load the settings. Raises `Invalid`."""
@@ -56,6 +51,14 @@ class StartupOptions:
             if option == "--endpoints":
                 flags.append(("store.backend", "etcd", option))
         return load(file=self.config, environment=environment, flags=flags)
+
+    def load_with_kept_defaults(self) -> LoadedSettings:
+        """Load them with the earlier defaults that their data directory keeps. Raises `Invalid`."""
+        from decube.config.changed_defaults import as_in_directory
+        from decube.config.data_path import choose_path
+
+        loaded = self.load()
+        return as_in_directory(loaded, choose_path(loaded.settings.node.data_dir, os.environ))
 
 
 def load_settings(config: Path | None, data_dir: Path | None) -> Settings:
@@ -75,8 +78,6 @@ def start_server(startup: StartupOptions) -> int:
     """Run a server until it stops, and return the exit code. Raises `DecubeError`."""
     # Until the server is ready, imports are the only source of garbage.
     gc.disable()
-    for option in startup.empty_options:
-        report_empty_argument(option)
     loaded = startup.load()
     from decube.daemon.main import run
 
@@ -88,7 +89,6 @@ def parse_simple_options(arguments: Sequence[str]) -> StartupOptions | None:
     config = os.environ.get("DECUBE_CONFIG") or None
     options: list[tuple[str, str]] = []
     assignments: list[str] = []
-    empty: list[str] = []
     remaining = list(arguments)
     while remaining:
         option, equals, value = remaining.pop(0).partition("=")
@@ -98,9 +98,7 @@ def parse_simple_options(arguments: Sequence[str]) -> StartupOptions | None:
             if not remaining or remaining[0].startswith("-"):
                 return None
             value = remaining.pop(0)
-        if not value and option in _PATH_OPTIONS:
-            empty.append(option)
-        elif not value and option != "--lost-secret":
+        if not value and option != "--lost-secret":
             return None
         if option == "--config":
             config = value
@@ -111,7 +109,7 @@ def parse_simple_options(arguments: Sequence[str]) -> StartupOptions | None:
         else:
             return None
     file = parse_path(config) if config else None
-    return StartupOptions(file, tuple(options), tuple(assignments), tuple(empty))
+    return StartupOptions(file, tuple(options), tuple(assignments))
 
 
 def split_set_option(assignment: str) -> tuple[str, str]:

@@ -5,11 +5,12 @@ from typing import Annotated, Literal
 from cyclopts import App, Parameter
 
 from decube.cli.options import Output, Server
-from decube.cli.server.status_parts import read_etcd_outage, read_parts
+from decube.cli.server.status_parts import read_copy_warnings, read_etcd_outage, read_parts
 from decube.cli.terminal.output import print_object
 from decube.cli.terminal.table import print_table
 
 app = App(name="status", version_flags=[])
+app.command("decube.cli.operations.commands:app", name="operations")
 
 _ROWS = (
     ("version", "version"),
@@ -48,12 +49,14 @@ def status(
         decube status
         DECUBE_ADDRESS=http://10.0.0.5:8080 decube status -o json
     """
-    client = server.client()
+    client = server.exact_client()
     health = client.health({"exclude": exclude} if exclude else {})
     info = client.call("GET", "/node/info")
     # `--exclude` is for checks that restart the server, which would not end the outage.
     if not exclude and (outage := read_etcd_outage(client, info)):
         health = {**health, "status": "unhealthy", "reason": outage}
+    if output != "name" and (uncopied := read_copy_warnings(client, info)):
+        info = {**info, "warnings": [*info.get("warnings", ()), *uncopied]}
     healthy = health.get("status") == "healthy"
     if output == "name":
         print(f"node/{info.get('node_id', '')}")

@@ -32,6 +32,7 @@ _TIMEOUT_S_MAX: Final = 3.0
 """A store without a quorum responds late, and then the user needs the status most."""
 _NAMES_SHOWN_MAX: Final = 3
 _SNAPSHOTS_READ_MAX: Final = 20
+_BACKUP_SOURCES: Final = ("copies", "backups", "location", "saved-secret")
 _AGE_UNITS: Final = (("d", 86400), ("h", 3600), ("m", 60))
 
 
@@ -187,7 +188,7 @@ def read_parts(client: RestClient, node: NodeInfo) -> dict[str, PartState]:
             return read_part(copy.copy(client), node)
         except Unimplemented:
             return None
-        except (Denied, Unauthenticated):
+        except Denied, Unauthenticated:
             return _unknown("you have no permission to see this")
         except DecubeError as error:
             return _unknown(error.message)
@@ -205,12 +206,43 @@ def read_etcd_outage(client: RestClient, node: NodeInfo) -> str:
         return ""
     try:
         problems = client.call("GET", PROBLEMS, query={"source": "store"})["problems"]
-    except (Denied, Unauthenticated, Unimplemented, NotFound):
+    except Denied, Unauthenticated, Unimplemented, NotFound:
         return ""
     except Unavailable as error:  # A timeout must not pass for health.
         return f"cannot check the store: {error.message}"
     outages = (problem for problem in problems if problem["reason"] == "StoreUnavailable")
     return next((str(problem["message"]) for problem in outages), "")
+
+
+def read_copy_warnings(client: RestClient, node: NodeInfo) -> list[str]:
+    """Return which data lacks a backup, a copy or a saved secret, if this user may know."""
+    if "kubernetes" not in node.get("apis", ()):
+        return []
+    client = copy.copy(client)
+    client.timeout_s = min(client.timeout_s, _TIMEOUT_S_MAX)
+    with suppress(DecubeError):
+        client = as_owner(client)
+    return [warning for source in _BACKUP_SOURCES for warning in _read_warnings(client, source)]
+
+
+def _read_warnings(client: RestClient, source: str) -> list[str]:
+    try:
+        query = {"source": source, "limit": str(_NAMES_SHOWN_MAX + 1)}
+        listed = client.call("GET", PROBLEMS, query=query)
+    except DecubeError:  # a failure that other lines show
+        return []
+    warnings = [_format_warning(found) for found in listed["problems"] if found["kind"] != "Check"]
+    if (rest := listed["errors"] + listed["warnings"] - len(listed["problems"])) > 0:
+        warnings.append(f"and {rest} more: `decube backups schedule -A` lists them")
+    return warnings
+
+
+def _format_warning(problem: Mapping[str, str]) -> str:
+    text = f"{problem['message']}; {problem['next_step']}"
+    namespace, name = problem.get("namespace"), problem["name"]
+    if not namespace:
+        return text
+    return f"{namespace}: {text}" if name == namespace else f"{namespace}/{name}: {text}"
 
 
 def _read_in_threads(read: Callable[[_ReadPart], PartState | None]) -> dict[str, PartState | None]:

@@ -17,6 +17,7 @@ from decube.cli.terminal.progress import ProgressCallback, progress_bar
 from decube.client.responses import error_from_code
 from decube.client.rest import RestClient, Upload
 from decube.kit.errors import AlreadyExists, Damaged, DecubeError, Invalid, NotFound, Unavailable
+from decube.kit.presence import file_exists
 
 _CHUNK_BYTES: Final = 1 << 20
 _STALL_S: Final = 300.0
@@ -48,7 +49,7 @@ def download(
     snapshot_id = SNAPSHOT.find_id(client, snapshot)
     target = file or Path(f"{snapshot_id}.tar")
     exists = os.path.exists(target)  # noqa: PTH110 - never raises
-    if exists and not target.is_file():
+    if exists and not file_exists(target):
         raise Invalid(f"cannot write {target}: it is not a regular file", field="file")
     if exists and not force:
         raise AlreadyExists(f"{target} exists already", hint="--force replaces it")

@@ -11,7 +11,6 @@ from decube.cli.resources import read_all_pages
 from decube.cli.snapshots.archive import download, upload
 from decube.cli.snapshots.output import (
     SNAPSHOT,
-    identify_owner,
     request_with_progress_bar,
     wait_until_completed,
 )
@@ -49,7 +48,6 @@ def create(
     """
     client = server.client()
     body = {"name": name, "metadata": parse_metadata_options(metadata)}
-    identify_owner(client)
     try:
         # Polling does not need a connection that stays open until a large snapshot is complete.
         started = client.call("POST", SNAPSHOTS, query={"wait": "false"}, body=body)["snapshot"]
@@ -59,11 +57,6 @@ def create(
             "`decube snapshots list` shows it",
         )
         raise
-    if started.get("anonymous"):
-        report(
-            "warning: this snapshot is anonymous, and the server allows only a limited number",
-            "use a token of `decube access tokens create` with the role edit",
-        )
     if not wait:
         SNAPSHOT.print_done(started, "started", output)
         return
@@ -148,7 +141,7 @@ def verify(snapshot: str, /, *, server: Server = Server(), output: Output = "tab
         print_object(result, output)
     if damage:
         raise Damaged(f"snapshot {result['id']} is damaged: do not rely on it")
-    if result.get("key_error"):
+    if result.get("key_error") and not result.get("secret_error"):
         raise Denied(
             result["key_error"],
             hint="its chunks are intact; add the private key of its time as a further line to "

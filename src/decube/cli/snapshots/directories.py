@@ -12,10 +12,11 @@ from typing import TYPE_CHECKING, NamedTuple
 from msgspec.structs import replace
 
 from decube.cli.server.start import load_settings
+from decube.config.data_path import choose_path
 from decube.config.settings import Settings
 from decube.config.store_directories import log_directories
 from decube.daemon.backends.stores import embedded_options, open_embedded
-from decube.daemon.data_directory import UNFINISHED_RESTORE_MARKER, choose_path, list_entries
+from decube.daemon.data_directory import UNFINISHED_RESTORE_MARKER, list_entries
 from decube.keyring.sources import find_key_files
 from decube.kit.errors import (
     DISK_FULL_ERRNOS,
@@ -28,6 +29,7 @@ from decube.kit.errors import (
 )
 from decube.kit.files import sync_directory
 from decube.kit.ownership import creating_files_for_owner
+from decube.kit.presence import path_exists
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -74,7 +76,7 @@ def creating_target(options: OfflineOptions) -> Iterator[RestoreTarget]:
         for path in paths:
             is_new = _ensure_empty_directory(path, kept)
             cleanup.callback(_clean_up_directory, path, kept, is_new=is_new)
-            if is_new and os.geteuid() == 0 and target.directory.exists():
+            if is_new and os.geteuid() == 0 and path_exists(target.directory):
                 owner = target.directory.stat()
                 os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
             ownership.enter_context(creating_files_for_owner(path))
@@ -131,7 +133,7 @@ def _select_target(options: OfflineOptions) -> RestoreTarget:
 def _ensure_empty_directory(directory: Path, targets: list[Path]) -> bool:
     """Create the directory if needed, and return whether it is new. It may hold only `targets`."""
     try:
-        is_new = not directory.exists()
+        is_new = not path_exists(directory)
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         folders = {file.parent for file in find_key_files(directory) if file in targets}
         entries = (path for folder in {directory, *folders} for path in list_entries(folder))

@@ -61,7 +61,7 @@ async def restore_to_etcd(
 
     def opened() -> AbstractAsyncContextManager[OpenSnapshot]:
         reporter = _progress_callback(report, manifest)
-        return open_snapshot(index, manifest, options.identity_file, reporter)
+        return open_snapshot(index, manifest, secret.keys, reporter)
 
     secret = RestoreSecret(options)
 
@@ -74,7 +74,7 @@ async def restore_to_etcd(
         async with opened() as snapshot:
             await check_largest_key_fits(store, snapshot.dump)
         async with opened() as snapshot:
-            recovery = OfflineRecovery(options, (index, manifest))
+            recovery = OfflineRecovery(options, (index, manifest), keys=secret.keys)
             plan = await recovery.plan_snapshot_repairs(snapshot.dump, int(manifest.etcd_revision))
         if options.dry_run:
             return restore_consequences_field(plan)
@@ -122,7 +122,7 @@ def _warn_about_lower_revision(target: int, snapshot: int) -> None:
             "and controllers will miss changes, and fencing tokens will fall",
             "before a server uses it, raise its revision with `etcdutl snapshot restore "
             f"--bump-revision {snapshot + _REVISION_MARGIN} --mark-compacted`, or restart them "
-            "all: see `decube manual backup`",
+            "all: see `decube manual snapshots#restore-into-an-etcd`",
         )
 
 
@@ -133,12 +133,12 @@ async def restore_to_data_directory(
     replay = _replay_log_from_options(options)
     index, candidates = await _find_snapshots(options.source, _replayable_snapshot_filter(replay))
     secret = RestoreSecret(options)
-    if replay is None:  # a log can change the keyring
+    if replay is None or candidates[0].encryption_secret_id:  # a log can change the keyring
         secret.check_manifest(candidates[0])
     with creating_target(options) as target:
         for manifest in candidates:
             async with open_snapshot(
-                index, manifest, options.identity_file, _progress_callback(report, manifest)
+                index, manifest, secret.keys, _progress_callback(report, manifest)
             ) as snapshot:
                 try:
                     restored = await _restore_store(target, snapshot.dump, replay)
@@ -153,9 +153,12 @@ async def restore_to_data_directory(
                     continue
                 newest = await _newer_snapshot(index, restored.restored_revision)
                 lost = await secret.finish_directory_restore(manifest, target, newest)
-                recovery = OfflineRecovery(options, (index, manifest), secret.encryption)
+                recovery = OfflineRecovery(
+                    options, (index, manifest), secret.encryption, secret.keys
+                )
                 tokens = await recovery.recover_directory(target, restored.restored_revision)
-                return _restore_result_fields(manifest, target.directory, restored) | lost | tokens
+                fields = _restore_result_fields(manifest, target.directory, restored)
+                return {**fields, "location": index.location.url, **lost, **tokens}
     raise NotFound("there is no snapshot to restore")
 
 
@@ -168,7 +171,7 @@ async def _newer_snapshot(index: SnapshotIndex, revision: int) -> Manifest | Non
 
 
 async def _restore_store(
-    target: RestoreTarget, dump: AsyncGenerator[bytes, None], replay: ReplayLog | None
+    target: RestoreTarget, dump: AsyncGenerator[bytes], replay: ReplayLog | None
 ) -> RestoredStore:
     from decube.store.embedded import restore_offline
 
@@ -260,6 +263,7 @@ def _restore_result_fields(
 ) -> dict[str, Any]:
     return {
         "snapshot": manifest.id,
+        "created_at": manifest.created_at,
         "data_dir": str(directory),
         "restored_revision": str(restored.restored_revision),
         "revision": str(restored.revision),
@@ -346,7 +350,6 @@ async def _find_snapshots(
             index, named = await find_snapshots(location, lambda candidate: candidate.name == name)
         except DecubeError:
             raise error from None
-    named = [manifest for manifest in named if not manifest.anonymous] or named
     if len(named) > 1:
         ids = ", ".join(manifest.id for manifest in named[:5])
         raise Invalid(

@@ -14,7 +14,7 @@ from decube.cli.terminal.progress import progress_bar, run_with_polling, sleep_b
 from decube.cli.terminal.table import Columns, escape_controls
 from decube.client.responses import error_from_code
 from decube.client.rest import RestClient
-from decube.client.routes import ACCESS, SNAPSHOTS, USER
+from decube.client.routes import SNAPSHOTS
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Unavailable
 
@@ -48,7 +48,7 @@ def _snapshot_table_row(snapshot: Object) -> tuple[str, ...]:
         snapshot["id"],
         snapshot["name"],
         "damaged" if is_damaged else snapshot["status"],
-        "anonymous" if snapshot.get("anonymous") else snapshot["kind"],
+        snapshot["kind"],
         snapshot["created_at"],
         snapshot["etcd_revision"] or "-",
         format_size(snapshot["size_bytes"]) if snapshot["size_bytes"] else "-",
@@ -70,18 +70,6 @@ SNAPSHOT: Final = RestResource(
 )
 
 
-def identify_owner(client: RestClient) -> None:
-    """Send the owner's token unasked, where guarded mode would admit a client as anonymous."""
-    with suppress(DecubeError):  # the request itself reports it
-        if client.call("GET", ACCESS).get("is_guarded") and not _is_known(client):
-            client.use_local_token()
-
-
-def _is_known(client: RestClient) -> bool:
-    """Return whether a client is the user of a valid token, or uses the owner's socket."""
-    return client.call("GET", USER)["method"] not in ("anonymous", "certificate")
-
-
 def request_with_progress_bar(
     server: Server, snapshot_id: str, verb: str, phase: str, body: object = None
 ) -> dict[str, Any]:
@@ -89,8 +77,6 @@ def request_with_progress_bar(
     client, path = server.client(), SNAPSHOT.path(snapshot_id)
     client.call("GET", path)  # fails at once if the server or the snapshot is not there
     slow_client = server.client(_SLOW_REQUEST_S)
-    if verb == "verify":
-        identify_owner(slow_client)
     with progress_bar(phase, in_bytes=False) as draw:
 
         def poll() -> None:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import TYPE_CHECKING, Final
 
-from decube.cli.server.start import load_settings
+from decube.cli.server.start import StartupOptions
+from decube.config.store_addresses import postgres_url
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
@@ -23,8 +24,8 @@ def configured_postgres_url(options: OfflineOptions) -> str:
     """Return the URL of the database to restore into, or "". Raises `Invalid`."""
     if options.config is None:
         return ""
-    store = load_settings(options.config, None).store
-    if store.backend != "postgres":
+    settings = StartupOptions(options.config).load_with_kept_defaults().settings
+    if not settings.store.uses_postgres:
         return ""
     if options.from_etcd or options.to_time or options.to_revision is not None:
         raise Invalid(
@@ -32,7 +33,7 @@ def configured_postgres_url(options: OfflineOptions) -> str:
             field="config",
             hint="restore it with --data-dir, then use `decube migrate`",
         )
-    return store.url
+    return postgres_url(settings)
 
 
 @asynccontextmanager

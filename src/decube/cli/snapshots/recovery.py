@@ -14,6 +14,7 @@ import msgspec
 
 from decube.access.authentication.bearer_tokens.service import BearerTokens
 from decube.access.authentication.signed_tokens.service import revoke_all_tokens
+from decube.archives.secret_keys import ArchiveKeys
 from decube.cli.snapshots.output import print_restore_consequences
 from decube.cli.terminal.errors import report
 from decube.daemon.recovery.etcd_users import narrow_etcd_users
@@ -50,7 +51,9 @@ class OfflineRecovery:
         options: OfflineOptions,
         source: tuple[SnapshotIndex, Manifest] | None = None,
         encryption: Encryption | None = None,
+        keys: ArchiveKeys | None = None,
     ) -> None:
+        self._keys = keys or ArchiveKeys()
         self._options = options
         self._source = source
         self._encryption = encryption
@@ -103,8 +106,7 @@ class OfflineRecovery:
                 )
 
     def _newer_snapshots(self, index: SnapshotIndex, manifest: Manifest) -> NewerSnapshots:
-        identity_file = self._options.identity_file
-        return NewerSnapshots(index, manifest.cluster_id, identity_file, self._encryption, report)
+        return NewerSnapshots(index, manifest.cluster_id, self._keys, self._encryption, report)
 
     async def _plan_repairs(self, rows: Rows, revision: int) -> RecoveryPlan:
         later = (

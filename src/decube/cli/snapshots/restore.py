@@ -130,14 +130,9 @@ def _restore_in_place(
         )
     client = server.client()
     snapshot_id = SNAPSHOT.find_id(client, snapshot)
-    try:
-        planned = request_with_progress_bar(
-            server, snapshot_id, "restore", "checking", {**body, "dry_run": True}
-        )
-    except Invalid as error:
-        if dry_run or error.details.get("field") != "dry_run":
-            raise
-        planned = {"consequences": []}  # a server of an earlier version
+    planned = request_with_progress_bar(
+        server, snapshot_id, "restore", "checking", {**body, "dry_run": True}
+    )
     consequences = planned["consequences"]
     print_restore_consequences(consequences, is_in_place=True)
     if dry_run:

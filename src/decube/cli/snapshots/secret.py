@@ -15,15 +15,16 @@ from functools import reduce
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.archives.secret_keys import ArchiveKeys
 from decube.cli.server.start import load_settings
 from decube.cli.snapshots.directories import select_target
 from decube.cli.snapshots.postgres import configured_postgres_url
 from decube.cli.terminal.errors import report
 from decube.config.load import load
+from decube.config.secret_file import SecretLines
 from decube.keyring import row as rows
 from decube.keyring import sources
 from decube.keyring.keys import JOBS, KUBERNETES, Keys, SecretMissing, key_id
-from decube.keyring.secret_file import SecretLines
 from decube.keyring.unlocking import (
     ErrorHints,
     UnlockedKeys,
@@ -38,7 +39,9 @@ from decube.kit.crypto.encryption import SECRET_BYTES_MIN, Encryption
 from decube.kit.errors import Invalid, Unavailable, system_reason
 from decube.kit.files import replace_file, sync_directory
 from decube.kit.text import expand_home
-from decube.store.types import Delete, KeyRange, Txn
+from decube.snapshots.ownership import mark_as_copy
+from decube.store.row_format import RAW
+from decube.store.table import Table
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -73,11 +76,16 @@ class RestoreSecret:
             list(options.secret_file or _find_key_files(options))
         )
         self._is_dry_run = options.dry_run
+        self._is_saved = bool(options.secret_file)
+        self.keys = ArchiveKeys(options.identity_file, self._supplied.candidates)
+        """Decrypts snapshots."""
 
     def check_manifest(self, manifest: Manifest) -> None:
         """Check that the cluster secret named in a snapshot's manifest was supplied."""
-        needed = manifest.keyring.secret_id if manifest.keyring else ""
-        if needed and needed not in self._lost_ids:
+        needed = manifest.secret_id
+        if manifest.encryption_secret_id:
+            find_secret(needed, self._supplied, _error_hints(manifest)._replace(command=""))
+        elif needed and needed not in self._lost_ids:
             find_secret(needed, self._supplied, _error_hints(manifest))
 
     async def check_snapshot(
@@ -111,6 +119,9 @@ class RestoreSecret:
         finally:
             await store.close()
         self.encryption = Encryption(unlocked.keys.kubernetes, KUBERNETES)
+        # These also open the snapshots from after a rotation of the secret, for their revocations.
+        lasting = (*unlocked.keys.kubernetes, *unlocked.keys.jobs)
+        self.keys = self.keys._replace(secrets=(*self.keys.secrets, *lasting))
         file, listed = directory / sources.SECRET_FILE, self._group_of(unlocked.secret)
         if unlocked.secret:
             result |= _report_undone_rotation(unlocked, listed, newest)
@@ -120,8 +131,11 @@ class RestoreSecret:
         if file in target.key_files:
             listed = listed.followed_by(sources.read_secret_lines(file))
         try:
+            mark_as_copy(directory)
             if unlocked.secret or self._lost_ids:
                 sources.write_secrets(file, listed)
+            if unlocked.secret and self._is_saved:
+                sources.note_saved_id(directory, rows.secret_id(unlocked.secret))
             if not unlocked.secret:
                 _write_key_files(directory, _keys_without_file(unlocked.keys, target))
         except OSError as error:
@@ -146,7 +160,7 @@ class RestoreSecret:
         )
         await remove_encrypted_values(store, store.txn, lost)
         if row and not unlocked.secret:
-            await store.txn(Txn(success=(Delete(KeyRange(rows.KEY)),)))
+            await Table(rows.KEY, RAW, "the keyring").row().discard(store)
         return unlocked, {"lost_values": [value.title for value in lost]} if self._lost_ids else {}
 
     def _find_needed_keys_and_lost_values(

@@ -143,14 +143,14 @@ async def _repair_directory(
     data_dir: Path | None, config: Path | None, options: _RepairOptions
 ) -> dict[str, Any]:
     from decube.cli.server.start import load_settings
+    from decube.config.data_path import choose_path
     from decube.config.store_directories import log_directories
-    from decube.daemon import data_directory
     from decube.daemon.backends.stores import find_log_directory, open_embedded, with_engine_of_data
     from decube.installation.server_list import effective_backend
     from decube.kit.ownership import creating_files_for_owner
 
     settings = load_settings(config, data_dir)
-    directory = data_directory.choose_path(settings.node.data_dir, os.environ)
+    directory = choose_path(settings.node.data_dir, os.environ)
     if (backend := effective_backend(settings, directory)) != "embedded":
         raise Invalid(
             f"the data of the backend {backend} is not in the data directory",
@@ -168,7 +168,7 @@ async def _repair_directory(
 
 
 async def _repair_store(
-    store: "Store", write: "Write", directory: Path, options: _RepairOptions
+    store: Store, write: Write, directory: Path, options: _RepairOptions
 ) -> dict[str, Any]:
     from decube.cli.store.repair import find_damaged_rows, repair_rows, save_rows
     from decube.model.access_state import KEY

@@ -12,6 +12,7 @@ from decube.access.authentication.signed_tokens.keys import SIGNING_KEYS
 from decube.access.authorization.kinds import RBAC_KINDS
 from decube.api.leases.service import LEASES
 from decube.apiserver.identity.revocations import REVOCATIONS
+from decube.cli.store.tables import REPAIRED_BY_SERVERS, TABLES, replacement_in_table
 from decube.jobs.compat.octavius.registrations import OCTAVIUS_EXECUTORS
 from decube.jobs.definitions.service import JOBS
 from decube.jobs.runs.dispatch.sessions import EXECUTORS
@@ -23,7 +24,6 @@ from decube.kit.errors import Conflict, Unavailable, system_reason
 from decube.kit.files import replace_file, sync_directory
 from decube.kit.text import escape_bytes
 from decube.model.access_state import KEY, AccessState
-from decube.model.recovery import TIMELINE_KEY, Timeline
 from decube.model.reserved_keys import SERVER_SECRETS
 from decube.model.timestamps import rfc3339
 from decube.objects.kind import ROOT
@@ -45,11 +45,10 @@ _KINDS: Final[tuple[Kind[Any], ...]] = (
     *(JOBS, RUNS, FINISHED_RUNS, SCHEDULES, EXECUTORS, OCTAVIUS_EXECUTORS, LEASES),
 )
 _KUBERNETES: Final = f"{ROOT}kubernetes/".encode()
-_NOT_OBJECTS: Final = (_KUBERNETES + b"reserved/", _KUBERNETES + b"servers/")
+_RESERVATIONS: Final = _KUBERNETES + b"reserved/"
 _DECODERS: Final[dict[bytes, msgspec.json.Decoder[Any]]] = {
     KEY: msgspec.json.Decoder(AccessState),
     keyring.KEY: msgspec.json.Decoder(keyring.KeyringRow),
-    TIMELINE_KEY: msgspec.json.Decoder(Timeline),
     REVOCATIONS: msgspec.json.Decoder(int),
     **{kind.root.encode(): msgspec.json.Decoder(kind.type) for kind in _KINDS},
     **dict.fromkeys(
@@ -76,8 +75,8 @@ class DamagedRow(NamedTuple):
 
     @property
     def is_repairable(self) -> bool:
-        """False for the keyring: deleting it would lose all encrypted values."""
-        return self.row.key != keyring.KEY
+        """False for what a server repairs, and for the keyring, which all encrypted values need."""
+        return self.row.key not in (keyring.KEY, *REPAIRED_BY_SERVERS)
 
     def view(self) -> dict[str, str]:
         """Return the key, problem and planned repair, for output."""
@@ -105,8 +104,11 @@ async def find_damaged_rows(store: Store) -> list[DamagedRow]:
 
 
 def _decode_error_message(row: KeyValue) -> str:
-    if row.key in SERVER_SECRETS or row.key.startswith(_NOT_OBJECTS):
+    if row.key in SERVER_SECRETS or row.key.startswith(_RESERVATIONS):
         return ""
+    for table in TABLES:
+        if table.has(row.key):
+            return table.describe_damage(row.value)
     for prefix, decoder in _DECODERS.items():
         if row.key.startswith(prefix) if prefix.endswith(b"/") else row.key == prefix:
             try:
@@ -123,7 +125,9 @@ def _least_privilege_replacement(key: bytes) -> bytes | None:
     if key == KEY:
         state = AccessState(is_on=True, since=rfc3339(now), by="decube store repair")
         return msgspec.json.encode(state)
-    return b"%d" % now.timestamp() if key.startswith(REVOCATIONS) else None
+    if key.startswith(REVOCATIONS):
+        return b"%d" % now.timestamp()
+    return replacement_in_table(key, now)
 
 
 def save_rows(damaged: Sequence[DamagedRow], directory: Path) -> Path:

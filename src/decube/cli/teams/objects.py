@@ -1,4 +1,4 @@
-"""The objects of a team, in the order of their writes: its Namespace, limits and grants."""
+"""The objects of a team, in the order of their writes: its Namespace, limits, policy and grants."""
 
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
@@ -10,6 +10,8 @@ from decube.kit.errors import Conflict, Invalid, Unavailable
 from decube.kube import kinds
 from decube.kube.metadata import annotations_of, is_terminating, labels_of
 from decube.kube.resource_lists import OBJECT_BYTES
+from decube.kube.teams.fallback import is_fallback
+from decube.kube.teams.network import NETWORK_ANNOTATION, POLICY_NAME, team_policy
 from decube.kube.teams.policy import TEAM_LABEL, Team, annotation_key, parse_team
 from decube.kube.validation.formats import dns_label_error
 
@@ -44,21 +46,22 @@ class TeamChange(NamedTuple):
     role: str
     subjects: Sequence[tuple[str, str]]
     """The kind and name of each."""
+    network: str | None = None
 
 
 class TeamObject(NamedTuple):
     """An object to apply, and its stored version."""
 
-    kind: "ResourceKind"
-    desired: "Object"
-    stored: "Object | None"
+    kind: ResourceKind
+    desired: Object
+    stored: Object | None
 
     @property
     def reference(self) -> str:
         """The type and name, as in `namespace/shop`."""
         return f"{self.kind.singular}/{self.desired['metadata']['name']}"
 
-    async def apply(self, api: "KubernetesClient", *, dry_run: bool) -> str:
+    async def apply(self, api: KubernetesClient, *, dry_run: bool) -> str:
         """Apply the object, and return `created`, `configured` or `unchanged`."""
         metadata = self.desired["metadata"]
         path = self.kind.path(metadata.get("namespace", ""), metadata["name"]) + _APPLY
@@ -69,7 +72,7 @@ class TeamObject(NamedTuple):
         return describe_apply_result(stored, {**cast("Object", applied), "status": None})
 
 
-async def plan_team(api: "KubernetesClient", change: TeamChange) -> tuple[Team, list[TeamObject]]:
+async def plan_team(api: KubernetesClient, change: TeamChange) -> tuple[Team, list[TeamObject]]:
     """Return a team and its objects, the Namespace first. Raises `Invalid` and `Conflict`."""
     name = change.name
     if problem := dns_label_error(name):
@@ -87,9 +90,18 @@ async def plan_team(api: "KubernetesClient", change: TeamChange) -> tuple[Team, 
     }
     # An omitted annotation would stay if another field manager has set it.
     emptied = {key: "" for key in map(annotation_key, _OPTIONS) if key in stored}
-    metadata = {"name": name, "labels": labels, "annotations": emptied | team.annotations()}
+    annotations = emptied | team.annotations()
+    is_new = namespace is None or TEAM_LABEL not in labels_of(namespace)
+    network = change.network or stored.get(NETWORK_ANNOTATION, "isolated" if is_new else "")
+    if network:
+        annotations[NETWORK_ANNOTATION] = network
+    metadata = {"name": name, "labels": labels, "annotations": annotations}
     objects = [TeamObject(kinds.NAMESPACES, _manifest(kinds.NAMESPACES, metadata), namespace)]
     objects += await _plan_limits(api, change)
+    if network == "isolated":
+        policy = await _plan_policy(api, name)
+        if change.network or policy.stored is None:  # The team may have admitted more.
+            objects.append(policy)
     if change.subjects:
         objects.append(await _plan_binding(api, change))
     return team, objects
@@ -104,7 +116,7 @@ def _changed_team(change: TeamChange, annotations: Mapping[str, str]) -> Team:
     return team
 
 
-async def _plan_limits(api: "KubernetesClient", change: TeamChange) -> list[TeamObject]:
+async def _plan_limits(api: KubernetesClient, change: TeamChange) -> list[TeamObject]:
     quotas, ranges = kinds.RESOURCE_QUOTAS, kinds.LIMIT_RANGES
     quota = await get_or_none(api, quotas.path(change.name, limits.NAME))
     limit_range = await get_or_none(api, ranges.path(change.name, limits.NAME))
@@ -118,7 +130,26 @@ async def _plan_limits(api: "KubernetesClient", change: TeamChange) -> list[Team
     ]
 
 
-async def _plan_binding(api: "KubernetesClient", change: TeamChange) -> TeamObject:
+async def _plan_policy(api: KubernetesClient, name: str) -> TeamObject:
+    stored = await get_or_none(api, kinds.NETWORK_POLICIES.path(name, POLICY_NAME))
+    if stored and not is_fallback(stored):
+        raise Conflict(
+            f"{name} has a NetworkPolicy of its own with the name {POLICY_NAME}",
+            hint="give it another name, or keep it with --network open",
+        )
+    return TeamObject(kinds.NETWORK_POLICIES, team_policy(name), stored)
+
+
+async def open_network(api: KubernetesClient, name: str, *, dry_run: bool) -> bool:
+    """Delete the policy that isolates a team, and return whether there was one."""
+    path = kinds.NETWORK_POLICIES.path(name, POLICY_NAME)
+    if not ((stored := await get_or_none(api, path)) and is_fallback(stored)):
+        return False
+    await api.call("DELETE", path + "?dryRun=All" * dry_run)
+    return True
+
+
+async def _plan_binding(api: KubernetesClient, change: TeamChange) -> TeamObject:
     """Add the subjects to the binding that `decube access grant` and `revoke` use too."""
     kind = kinds.ROLE_BINDINGS
     metadata = {"name": f"granted:{change.role}", "namespace": change.name}
@@ -133,11 +164,11 @@ async def _plan_binding(api: "KubernetesClient", change: TeamChange) -> TeamObje
     return TeamObject(kind, _manifest(kind, metadata, roleRef=role, subjects=subjects), stored)
 
 
-def _manifest(kind: "ResourceKind", metadata: Mapping[str, Any], **fields: object) -> "Object":
+def _manifest(kind: ResourceKind, metadata: Mapping[str, Any], **fields: object) -> Object:
     return {"apiVersion": kind.api_version, "kind": kind.kind, "metadata": metadata, **fields}
 
 
-async def wait_until_quota_is_enforced(api: "KubernetesClient", namespace: str) -> "ResourceQuota":
+async def wait_until_quota_is_enforced(api: KubernetesClient, namespace: str) -> ResourceQuota:
     """Return a team's quota once its status is current. Raises `Unavailable`."""
     clock = SystemClock()
     deadline_s = clock.monotonic_s() + _QUOTA_WAIT_S

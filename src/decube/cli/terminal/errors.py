@@ -75,11 +75,6 @@ def report(message: str, hint: str | None = None) -> None:
         print(f"  {hint}", file=sys.stderr)
 
 
-def report_empty_argument(name: str, effect: str = "the default is used") -> None:
-    """Warn about an empty argument that is accepted only for the scripts of earlier releases."""
-    report(f"warning: {name} is empty, so {effect}", "is a variable unset? Otherwise, leave it out")
-
-
 def report_error(error: DecubeError) -> int:
     """Report an error and return its exit code."""
     report(error.message, hint_for_error(error))

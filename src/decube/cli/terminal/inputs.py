@@ -4,7 +4,6 @@ A manager of etcd clusters imports this module, so it must not import the comman
 """
 
 import sys
-from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -42,7 +41,7 @@ class InputFile(NamedTuple):
     text: str
 
     @classmethod
-    def read(cls, file: Path) -> "InputFile":
+    def read(cls, file: Path) -> InputFile:
         """Read a file; `-` is standard input. Raises `Invalid`."""
         name = "standard input" if str(file) == "-" else str(file)
         try:
@@ -54,9 +53,9 @@ class InputFile(NamedTuple):
 
     def documents(
         self,
-        dialect: "ScalarDialect | None" = None,
+        dialect: ScalarDialect | None = None,
         *,
-        repeated: "list[DuplicateKey] | None" = None,
+        repeated: list[DuplicateKey] | None = None,
     ) -> list[Any]:
         """Return the YAML or JSON documents, as `parse_documents` does. Raises `Invalid`."""
         from decube.kit.documents.yaml_reader import SETTINGS, YamlError, parse_documents
@@ -83,18 +82,18 @@ class InputFile(NamedTuple):
             report(f"warning: {message}", hint)
 
     def manifests(self) -> list[Any]:
-        """Return the documents as kubectl reads them, with ambiguous scalars left to settle."""
-        from decube.kit.documents.ambiguous_scalars import DEFERRED
+        """Return the documents as kubectl reads them."""
+        from decube.kit.documents.manifests import KUBECTL
 
         repeated: list[DuplicateKey] = []
-        documents = self.documents(DEFERRED, repeated=repeated)
+        documents = self.documents(KUBECTL, repeated=repeated)
         for key in repeated:
             location = f"{self.name}:{key.line}"
             report(f'warning: {location}: the key "{key.name}" is there twice; the last counts')
         return documents
 
 
-def read_documents(file: Path, dialect: "ScalarDialect | None" = None) -> tuple[str, list[Any]]:
+def read_documents(file: Path, dialect: ScalarDialect | None = None) -> tuple[str, list[Any]]:
     """Return a file's name for messages, and its YAML or JSON documents. Raises `Invalid`."""
     source = InputFile.read(file)
     return source.name, source.documents(dialect)
@@ -102,19 +101,5 @@ def read_documents(file: Path, dialect: "ScalarDialect | None" = None) -> tuple[
 
 def read_manifests(file: Path) -> tuple[str, list[Any]]:
     """Return a file's name for messages, and its roles and bindings. Raises `Invalid`."""
-    from decube.kit.documents.ambiguous_scalars import ALL_STRINGS, ScalarSettler
-
     source = InputFile.read(file)
-    settler = ScalarSettler({}, quoting_warner(source.name))
-    return source.name, [settler.settle(document, ALL_STRINGS) for document in source.manifests()]
-
-
-def quoting_warner(source: str) -> Callable[[int, str], None]:
-    """Return a function that warns about an ambiguous scalar in a line of a file."""
-
-    def warn(line: int, message: str) -> None:
-        from decube.cli.terminal.table import escape_controls
-
-        report(f"warning: {source}, line {line}: {escape_controls(message)}; quotes make it text")
-
-    return warn
+    return source.name, source.manifests()

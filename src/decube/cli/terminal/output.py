@@ -5,8 +5,9 @@ import sys
 from collections.abc import Mapping, Sized
 from typing import Any, Literal
 
+from decube.kit.text import format_size as format_size  # noqa: PLC0414 - part of this interface
+
 OutputFormat = Literal["table", "json", "yaml", "name"]
-_KIB = 1024
 
 
 def print_line(text: str) -> None:
@@ -61,16 +62,6 @@ def print_separator(output: str, count: int) -> None:
 def format_pairs(pairs: Mapping[str, str], separator: str = ",") -> str:
     """Format labels or arguments in the order of their names: `app=web,tier=1`."""
     return separator.join(f"{name}={value}" for name, value in sorted(pairs.items()))
-
-
-def format_size(size_bytes: int) -> str:
-    """Format a size with a binary unit: `1.5 MiB`."""
-    size, unit = float(size_bytes), "B"
-    for larger in ("KiB", "MiB", "GiB", "TiB"):
-        if size < _KIB:
-            break
-        size, unit = size / _KIB, larger
-    return f"{size:.0f} B" if unit == "B" else f"{size:.1f} {unit}"
 
 
 def can_stdout_encode(text: str) -> bool:

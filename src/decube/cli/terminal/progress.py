@@ -5,9 +5,7 @@ import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
-from typing import Final, TypeVar
-
-Result = TypeVar("Result")
+from typing import Final
 
 POLL_S: Final = 0.25
 ProgressCallback = Callable[[float, float | None], None]
@@ -31,6 +29,7 @@ def progress_bar(title: str, *, in_bytes: bool) -> Iterator[ProgressCallback]:
         TimeRemainingColumn(),
         console=Console(stderr=True),
         transient=True,
+        redirect_stdout=sys.stdout.isatty(),  # Otherwise the lines for a file would go to the bar.
     )
     with bar:
         task = bar.add_task(title, total=None)
@@ -42,7 +41,7 @@ def sleep_between_polls() -> None:
     threading.Event().wait(POLL_S)
 
 
-def run_with_polling(work: Callable[[], Result], poll: Callable[[], None]) -> Result:
+def run_with_polling[Result](work: Callable[[], Result], poll: Callable[[], None]) -> Result:
     """Run slow work in a thread, and call `poll` until it is finished.
 
     The thread is a daemon, so that Ctrl-C ends the command at once.

@@ -89,7 +89,7 @@ def format_table(
     widths = [max(text_width(row[index]) for row in cells) for index in range(len(columns.names))]
     if terminal_width is not None:
         widths = fit_column_widths(columns, widths, terminal_width)
-    lines = [_GAP.join(map(_pad_cell, row, widths)).rstrip() for row in cells]
+    lines = [_GAP.join(map(_pad_cell, row, widths, strict=False)).rstrip() for row in cells]
     return lines, columns.names[len(widths) :]
 
 

@@ -8,7 +8,7 @@ import zlib
 from contextlib import asynccontextmanager
 from functools import partial
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 from urllib.parse import urlencode
 
 import msgspec
@@ -30,8 +30,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.resource import TypedResource
     from decube.kit.http.async_connections import Streams
 
-ObjectT = TypeVar("ObjectT")
-WatchEvents = list[tuple[str, ObjectT]]
+type WatchEvents[ObjectT] = list[tuple[str, ObjectT]]
 """A batch of watch events, each as its type (`ADDED`, `BOOKMARK`...) and its object."""
 _JSON: Final = "application/json"
 _MERGE_PATCH: Final = "application/merge-patch+json"
@@ -96,17 +95,25 @@ class KubernetesClient:
             await self.select_ready_server()
         return status
 
-    async def get(self, resource: TypedResource[ObjectT], namespace: str, name: str) -> ObjectT:
+    async def read_user_name(self) -> str:
+        """Return whom the server takes this client for."""
+        review = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
+        path = f"/apis/{review['apiVersion']}/selfsubjectreviews"
+        return str((await self.call("POST", path, review))["status"]["userInfo"]["username"])
+
+    async def get[ObjectT](
+        self, resource: TypedResource[ObjectT], namespace: str, name: str
+    ) -> ObjectT:
         """Return an object. `namespace` is "" for a cluster-scoped kind."""
         return cast("ObjectT", await self.call("GET", resource.path(namespace, name)))
 
-    async def create(
+    async def create[ObjectT](
         self, resource: TypedResource[ObjectT], namespace: str, body: Mapping[str, object]
     ) -> ObjectT:
         """Create an object, and return it as stored."""
         return cast("ObjectT", await self.call("POST", resource.path(namespace), body))
 
-    async def update(
+    async def update[ObjectT](
         self,
         resource: TypedResource[ObjectT],
         namespace: str,
@@ -118,7 +125,7 @@ class KubernetesClient:
         path = resource.path(namespace, name, subresource)
         return cast("ObjectT", await self.call("PUT", path, body))
 
-    async def patch(
+    async def patch[ObjectT](
         self,
         resource: TypedResource[ObjectT],
         namespace: str,
@@ -140,7 +147,7 @@ class KubernetesClient:
         """Delete an object. `options` are `DeleteOptions`."""
         await self.call("DELETE", resource.path(namespace, name), options)
 
-    async def list(
+    async def list[ObjectT](
         self, resource: TypedResource[ObjectT], query: Mapping[str, str], namespace: str = ""
     ) -> tuple[builtins.list[ObjectT], str]:
         """Return the objects of all pages of a list, and its `resourceVersion`."""
@@ -150,19 +157,26 @@ class KubernetesClient:
         return objects, page["metadata"].get("resourceVersion", "")
 
     async def pages(
-        self, path: str, query: Mapping[str, str], accept: str = _JSON
+        self,
+        path: str,
+        query: Mapping[str, str],
+        accept: str = _JSON,
+        on_warning: Callable[[str], None] = lambda _message: None,
     ) -> AsyncGenerator[dict[str, Any]]:
         """Yield the pages of a list, following its `continue` tokens."""
         parameters = {**query, "limit": str(_PAGE_SIZE)}
         while True:
-            page = await self.call("GET", f"{path}?{urlencode(parameters)}", accept=accept)
+            request = Request("GET", f"{path}?{urlencode(parameters)}", b"", _JSON, accept)
+            page = _decode_response(response := await self.send(request))
+            for message in parse_warnings(response.warnings):
+                on_warning(message)
             _set_type_meta_of_items(page)
             yield page
             if not (token := page["metadata"].get("continue")):
                 return
             parameters["continue"] = token
 
-    async def watch(
+    async def watch[ObjectT](
         self,
         resource: TypedResource[ObjectT],
         query: Mapping[str, str],
@@ -199,10 +213,7 @@ class KubernetesClient:
     ) -> Any:  # noqa: ANN401 - decoded JSON
         """Send a request to any path, and return the decoded response."""
         content = b"" if body is None else msgspec.json.encode(body)
-        response = await self.send(Request(method, path, content, media_type, accept))
-        if not is_success(response.status):
-            raise error_from_response(response.status, response.body)
-        return msgspec.json.decode(response.body)
+        return _decode_response(await self.send(Request(method, path, content, media_type, accept)))
 
     async def post_report(
         self, path: str, content: bytes, server: ServerAddress | None = None
@@ -286,6 +297,12 @@ class KubernetesClient:
             return False
         self._credentials.invalidate(sent.authorization)
         return True
+
+
+def _decode_response(response: Response) -> Any:  # noqa: ANN401 - decoded JSON
+    if not is_success(response.status):
+        raise error_from_response(response.status, response.body)
+    return msgspec.json.decode(response.body)
 
 
 def _set_type_meta_of_items(page: dict[str, Any]) -> None:

@@ -116,7 +116,7 @@ def resources_of_crd(crd: Object) -> list[ApiResource]:
             for version in spec["versions"]
             if version["served"]
         ]
-    except (AttributeError, KeyError, TypeError):
+    except AttributeError, KeyError, TypeError:
         return []
 
 

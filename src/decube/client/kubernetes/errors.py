@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
 
@@ -51,11 +52,56 @@ _HINTS_BY_CAUSE: Final = {
 }
 
 
+class NotAuthorized(Denied):
+    """The user has no role that allows the creation, whatever the object is like."""
+
+
+class MissingDependency(Denied):
+    """Admission misses another object, which may be about to be created."""
+
+
+class MissingAccount(MissingDependency):
+    """Admission misses the ServiceAccount of a pod."""
+
+
+class QuotaPending(Denied):
+    """The usage of a new ResourceQuota is not counted yet."""
+
+
+class ObjectInvalid(Invalid):
+    """The object fails its own validation, whatever else the cluster has."""
+
+
+class ObjectMistyped(Internal):
+    """An applied object has an unknown field or a wrong type."""
+
+
+class WebhookFailed(Internal):
+    """An admission webhook cannot be called."""
+
+
+class WebhookMissing(WebhookFailed):
+    """The Service of an admission webhook does not exist."""
+
+
+_ERRORS_BY_TEXT: Final[tuple[tuple[type[DecubeError], str], ...]] = (
+    (NotAuthorized, "cannot create resource"),
+    (MissingAccount, 'serviceaccount "[^"]*" not found'),
+    (MissingDependency, "not found"),
+    (QuotaPending, "status unknown"),
+    (ObjectInvalid, " is invalid"),
+    (ObjectMistyped, "^failed to create typed patch object"),
+    (WebhookMissing, 'failed calling webhook.* service "[^"]*" not found'),
+    (WebhookFailed, "failed calling webhook"),
+)
+"""Kubernetes tells these apart only in the message. The first subclass that matches counts."""
+
+
 def error_from_response(status: int, body: bytes) -> DecubeError:
     """Return the error for an HTTP error response, whose body should be a `Status`."""
     try:
         decoded = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         decoded = None
     if not isinstance(decoded, dict) or decoded.get("kind") != "Status":
         if status == HTTPStatus.NOT_FOUND:
@@ -68,7 +114,15 @@ def error_from_status(status: Mapping[str, Any]) -> DecubeError:
     """Return the error that a `Status` object reports.
 
     A `Conflict` has the `reason` of its first cause, and a `NotFound` the missing `resource`.
+    DeCube's own routes can add a `hint`.
     """
+    error = _error_of_reason(status)
+    if hint := (status.get("details") or {}).get("hint"):
+        error.details = {**error.details, "hint": str(hint)}
+    return error
+
+
+def _error_of_reason(status: Mapping[str, Any]) -> DecubeError:
     reason, message = str(status.get("reason", "")), str(status.get("message", ""))
     if reason in _GONE_REASONS:
         return Compacted(message, compact_revision=0)
@@ -83,4 +137,11 @@ def error_from_status(status: Mapping[str, Any]) -> DecubeError:
         return Conflict(message, reason=cause)
     if kind is NotFound and (resource := details.get("kind")):
         return NotFound(message, resource=resource)
-    return kind(message)
+    return _narrowest(kind, message)(message)
+
+
+def _narrowest(kind: type[DecubeError], message: str) -> type[DecubeError]:
+    for narrower, pattern in _ERRORS_BY_TEXT:
+        if issubclass(narrower, kind) and re.search(pattern, message):
+            return narrower
+    return kind

@@ -189,7 +189,7 @@ def _parse_expiry(timestamp: object) -> datetime | None:
     """Without a valid time, credentials are kept until the server rejects them."""
     try:
         return msgspec.convert(timestamp, datetime).astimezone()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

@@ -7,10 +7,9 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import aclosing
-from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 import structlog
-from typing_extensions import TypeVar
 
 from decube.client.kubernetes.list_watch import ListWatch
 from decube.client.kubernetes.multiplexer import WatchSelection
@@ -25,20 +24,19 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.reconnection import Reconnector
     from decube.client.kubernetes.resource import ObjectKey, TypedResource
 
-ObjectT = TypeVar("ObjectT", bound="Mapping[str, Any]", default=Any)
 _RETRY_S: Final = 1.0
 _OVERLOAD_RETRIES: Final = BackoffPolicy(initial_s=_RETRY_S, max_s=30.0)
 _log = structlog.get_logger("decube.client")
 
 
-class Change(NamedTuple, Generic[ObjectT]):
+class Change[ObjectT: Mapping[str, Any] = Any](NamedTuple):
     """An object that was added or updated. `object` is None if it was deleted."""
 
     key: ObjectKey
     object: ObjectT | None
 
 
-class Informer(Generic[ObjectT]):
+class Informer[ObjectT: Mapping[str, Any] = Any]:
     """Caches the objects of a resource in `objects`, while `changes` is iterated.
 
     `query` holds selectors. `transform` drops fields before an object is cached, like client-go's
@@ -153,7 +151,7 @@ class Informer(Generic[ObjectT]):
         return changes
 
 
-class SharedInformer(Generic[ObjectT]):
+class SharedInformer[ObjectT: Mapping[str, Any] = Any]:
     """Shares one watch and one cache among several listeners."""
 
     def __init__(self, informer: Informer[ObjectT]) -> None:
@@ -190,7 +188,7 @@ class SharedInformer(Generic[ObjectT]):
             self._listeners.remove(listener)
 
 
-class _InformerListener(Generic[ObjectT]):
+class _InformerListener[ObjectT: Mapping[str, Any] = Any]:
     """The pending changes of one listener. Updates of the same object are coalesced."""
 
     def __init__(self) -> None:
@@ -208,7 +206,7 @@ class _InformerListener(Generic[ObjectT]):
         return [Change(key, item) for key, item in pending.items()]
 
 
-async def watch_object(
+async def watch_object[ObjectT: Mapping[str, Any] = Any](
     api: KubernetesClient,
     resource: TypedResource[ObjectT],
     namespace: str,

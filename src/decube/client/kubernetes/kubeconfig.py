@@ -16,13 +16,15 @@ from __future__ import annotations
 import os
 import ssl
 from contextlib import suppress
+from itertools import chain
 from typing import TYPE_CHECKING, Literal, NamedTuple
-from urllib.parse import quote, urlsplit
+from urllib.parse import urlsplit
 
 import msgspec
 
 from decube.client.destination import Destination, FailoverList, ServerAddress
 from decube.client.kubernetes.credentials import BasicCredentials, TokenFile, validate_token
+from decube.client.kubernetes.impersonation import impersonation_headers
 from decube.client.kubernetes.kubeconfig_entries import Context, Entry, open_context
 from decube.client.servers import share_a_ca
 from decube.kit.crypto.pem import load_pem_pair
@@ -244,20 +246,10 @@ def _impersonation(user: Entry) -> tuple[tuple[str, str], ...]:
     """Return the headers of `as` and its companions, like `impersonatingRoundTripper`."""
     groups = msgspec.convert(user.fields.get("as-groups") or [], list[str])
     extra = msgspec.convert(user.fields.get("as-user-extra") or {}, dict[str, list[str]])
-    headers = [
-        *([("impersonate-uid", user.text("as-uid"))] if user.text("as-uid") else []),
-        *(("impersonate-group", group) for group in groups),
-        *(
-            (f"impersonate-extra-{quote(key, safe='')}", value)
-            for key, values in extra.items()
-            for value in values
-        ),
-    ]
-    if user.text("as"):
-        headers.insert(0, ("impersonate-user", user.text("as")))
-    elif headers:
+    name, uid = user.text("as"), user.text("as-uid")
+    values = [name, uid, *groups, *chain.from_iterable(extra.values())]
+    if any(values) and not name:
         raise ValueError("its user has `as-uid`, `as-groups` or `as-user-extra` without `as`")
-    if not all(value.isprintable() for _, value in headers):
+    if not all(value.isprintable() for value in values):
         raise ValueError("its user impersonates a name with a control character")
-    # Heads are encoded as Latin-1, and the server reads UTF-8.
-    return tuple((name, value.encode().decode("latin-1")) for name, value in headers)
+    return impersonation_headers(name, groups, extra.items(), uid) if name else ()

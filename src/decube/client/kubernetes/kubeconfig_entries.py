@@ -115,7 +115,7 @@ def parse_json_or_yaml(text: str) -> object:
     """Parse a document. DeCube's own are JSON, which saves the import of the YAML parser."""
     try:
         return msgspec.json.decode(text)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         from decube.kit.documents.yaml_reader import parse_document  # noqa: PLC0415
 
         return parse_document(text, repeated=[])

@@ -99,7 +99,7 @@ async def _has_restarted(
     chunks = read_log(api, pod, query | {"previous": "true", "tailLines": "1"})
     try:
         match = _TIMESTAMP.match(b"".join([chunk async for chunk in chunks]))
-    except (Invalid, NotFound):
+    except Invalid, NotFound:
         return False
     return match is not None and datetime.fromisoformat(match[0].decode().strip()) >= since
 

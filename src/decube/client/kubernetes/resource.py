@@ -4,25 +4,21 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Generic, TypeAlias
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
-
-from typing_extensions import TypeVar
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-Object: TypeAlias = dict[str, Any]
+type Object = dict[str, Any]
 """An object without a static type, like `Unstructured`."""
-ObjectKey: TypeAlias = tuple[str, str]
+type ObjectKey = tuple[str, str]
 """The namespace and name of an object. The namespace is "" for a cluster-scoped kind."""
-ObjectT_co = TypeVar("ObjectT_co", covariant=True, default=Any)
-"""The type of a resource's objects, such as `Pod`."""
 METADATA_LIST = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 """The media type with which a list has only the metadata of its objects."""
 
 
-class TypedResource(Generic[ObjectT_co]):
+class TypedResource[ObjectT = Any]:
     """A resource whose type parameter tells mypy which objects the client returns for it."""
 
     __slots__ = ()

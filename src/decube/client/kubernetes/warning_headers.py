@@ -1,8 +1,10 @@
 """Reads the `Warning` headers of an API server (RFC 7234, section 5.5)."""
 
 import re
-from collections.abc import Iterable, Iterator
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
 
 _WARNING: Final = re.compile(r'(\d{3}) [^ ]+ "((?:[^"\\]|\\.)*)"')
 _KUBERNETES_CODE: Final = "299"

@@ -73,6 +73,13 @@ class AccessSettings(Section, frozen=True, kw_only=True):
             "certificate."
         ),
     ] = parse_duration("5m")
+    token_ttl: Annotated[
+        Duration,
+        Meta(
+            description="Time until a new token of a user expires, unless its creator chooses "
+            "another. 0: never. Tokens of executors, nodes and services have no such default."
+        ),
+    ] = parse_duration("90d")
     authentication_file: Annotated[
         str,
         path_setting(

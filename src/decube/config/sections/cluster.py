@@ -43,6 +43,10 @@ class ClusterSettings(Section, frozen=True, kw_only=True):
             "The previous secret, accepted while `cluster.secret` changes on all machines."
         ),
     ] = ""
+    allow_short_secret: Annotated[
+        bool,
+        Meta(description="Whether the current secret may have fewer than 16 characters."),
+    ] = False
     lost_secret: Annotated[
         tuple[str, ...],
         string_setting(

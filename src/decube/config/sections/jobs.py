@@ -13,12 +13,7 @@ from decube.config.sections.base import (
     path_setting,
     string_setting,
 )
-from decube.config.sections.notifications import NotificationSettings
 from decube.kit.durations import Duration, parse_duration
-
-
-class JobNotificationSettings(NotificationSettings, frozen=True, kw_only=True):
-    """The earlier name of `notifications`. A key counts unless it is set there."""
 
 
 class VaultSettings(Section, frozen=True, kw_only=True):
@@ -172,6 +167,5 @@ class JobsSettings(Section, frozen=True, kw_only=True):
             min_length=1,
         ),
     ] = "https://decube.internal/oidc"
-    notifications: JobNotificationSettings = JobNotificationSettings()
     vault: VaultSettings = VaultSettings()
     git: GitSettings = GitSettings()

@@ -5,13 +5,10 @@ from __future__ import annotations
 from typing import Annotated
 
 from msgspec import Meta
-from msgspec.structs import asdict
 
 from decube.config import parsers
 from decube.config.sections.base import Section, secret_setting, string_setting
 from decube.kit.durations import Duration, parse_duration
-
-_ACCOUNT = ("mail_server", "mail_username", "mail_password")
 
 
 class NotificationSettings(Section, frozen=True, kw_only=True):
@@ -66,19 +63,3 @@ class AlertSettings(Section, frozen=True, kw_only=True):
             "must be gone before the alert is resolved."
         ),
     ] = parse_duration("3m")
-
-
-def merge_notification_settings(
-    current: NotificationSettings, earlier: NotificationSettings
-) -> NotificationSettings:
-    """Return `current`, with the values of `earlier` in place of its defaults.
-
-    A mail server comes with its own account, so that no password goes to another server.
-    """
-    defaults = asdict(NotificationSettings())
-    given = {
-        name: value
-        for name, value in asdict(current).items()
-        if value != defaults[name] or (current.mail_server and name in _ACCOUNT)
-    }
-    return NotificationSettings(**asdict(earlier) | given)

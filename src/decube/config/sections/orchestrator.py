@@ -134,6 +134,14 @@ class OrchestratorSettings(Section, frozen=True, kw_only=True):
         Duration,
         Meta(description="Time after which an image that no object names is removed. 0: never."),
     ] = parse_duration("168h")
+    default_backups: Annotated[
+        Literal["auto", "always", "never"],
+        Meta(
+            description="Whether volumes and images are backed up daily without a schedule, and "
+            "backups and snapshots without a location are copied to another machine. `auto`: if "
+            "servers can join each other, as after `decube install`."
+        ),
+    ] = "auto"
     manifests_dir: Annotated[
         str,
         path_setting(

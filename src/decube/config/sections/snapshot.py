@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 from msgspec import Meta
 
 from decube.config import parsers
 from decube.config.sections.base import Section, integer_setting, path_setting, string_setting
 from decube.kit.durations import Duration, parse_duration
+from decube.kit.retention import COUNT_DEFAULT, Periods, parse_periods
+
+
+def _read_periods(text: str) -> str:
+    parse_periods(text)
+    return text
 
 
 class SnapshotEncryptionSettings(Section, frozen=True, kw_only=True):
@@ -17,8 +23,8 @@ class SnapshotEncryptionSettings(Section, frozen=True, kw_only=True):
     recipients: Annotated[
         tuple[str, ...],
         string_setting(
-            "Public keys, `age1...` or SSH, whose owners can read the snapshots. Empty: no "
-            "encryption.",
+            "Public keys, `age1...` or SSH, whose owners can read the snapshots. They replace "
+            "the cluster secret.",
             parsers.read_name,
         ),
     ] = ()
@@ -26,6 +32,19 @@ class SnapshotEncryptionSettings(Section, frozen=True, kw_only=True):
         str,
         path_setting("File with the private key of a recipient. Only a restore needs it."),
     ] = ""
+    mode: Annotated[
+        Literal["auto", "always", "never"],
+        Meta(
+            description="When the cluster secret encrypts new snapshots that have no recipients. "
+            "`auto`: in a bucket, if a restore of the store needs that secret anyway."
+        ),
+    ] = "auto"
+
+    def uses_cluster_secret(self, location: str, *, has_keyring: bool) -> bool:
+        """Return whether the cluster secret encrypts what is written to a location."""
+        if self.recipients or self.mode == "never":
+            return False
+        return self.mode == "always" or (has_keyring and "://" in location)
 
 
 class SnapshotSettings(Section, frozen=True, kw_only=True):
@@ -42,27 +61,19 @@ class SnapshotSettings(Section, frozen=True, kw_only=True):
     retention_count: Annotated[
         int,
         integer_setting(
-            "Number of scheduled snapshots to keep. Others stay until they are deleted."
+            "Number of the newest scheduled snapshots to keep. Manual ones stay until they are "
+            "deleted."
         ),
-    ] = 10
-    anonymous_count_max: Annotated[
-        int,
-        integer_setting(
-            "Number of snapshots that clients without credentials may keep in guarded mode. "
-            "0: none.",
-            least=0,
+    ] = COUNT_DEFAULT
+    retention_periods: Annotated[
+        str,
+        string_setting(
+            "For how many hours, days, weeks and months the last scheduled snapshot of each is "
+            "kept as well, or `none`. `auto`: `hourly=24,daily=7,weekly=4`, unless "
+            "`retention_count` is changed.",
+            _read_periods,
         ),
-    ] = 30
-    anonymous_bytes_max: Annotated[
-        int, integer_setting("Total size of these snapshots in the location.")
-    ] = 4 << 30
-    anonymous_retention: Annotated[
-        Duration,
-        Meta(
-            description="Age from which these snapshots are deleted if a new one needs their "
-            "room. Until then, the new one is rejected. With 0, none is ever deleted."
-        ),
-    ] = parse_duration("0s")
+    ] = "auto"
     backup_bytes_max: Annotated[
         int,
         integer_setting(
@@ -77,7 +88,7 @@ class SnapshotSettings(Section, frozen=True, kw_only=True):
         string_setting(
             "Directory or bucket of the snapshots: a path, `s3://bucket/prefix`, "
             "`gs://bucket/prefix` or `az://container/prefix`. Empty: `snapshots` in "
-            "`node.data_dir`.",
+            "`node.data_dir`. `decube backups location set` overrides it.",
             parsers.read_location,
         ),
     ] = ""
@@ -89,6 +100,11 @@ class SnapshotSettings(Section, frozen=True, kw_only=True):
         ),
     ] = False
     encryption: SnapshotEncryptionSettings = SnapshotEncryptionSettings()
+
+    @property
+    def periods(self) -> Periods:
+        """The hours, days, weeks and months of which a snapshot is kept."""
+        return parse_periods(self.retention_periods, self.retention_count)
 
     @property
     def has_location_or_keys(self) -> bool:

@@ -60,6 +60,13 @@ class StoreSettings(Section, frozen=True, kw_only=True):
             "postgres://USER:PASSWORD@HOST:5432/DATABASE?sslmode=verify-full."
         ),
     ] = ""
+    default_sslmode: Annotated[
+        Literal["verify-full", "prefer"],
+        Meta(
+            description="The `sslmode` of a `store.url` that has none, unless all its hosts are on "
+            "loopback or are sockets."
+        ),
+    ] = "verify-full"
     ca_file: Annotated[str, path_setting("CA certificates (PEM) that verify https endpoints.")] = ""
     cert_file: Annotated[str, path_setting("Client certificate (PEM) for the endpoints.")] = ""
     key_file: Annotated[str, path_setting("Private key (PEM) of `store.cert_file`.")] = ""

@@ -7,9 +7,7 @@ as its first recommendation, so it does not scale down within the first stabiliz
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from decube.controllers.autoscaler.behavior import ConditionReasonAndMessage, ScalingHistory
 from decube.controllers.autoscaler.decision import ScaleTargetWithMetrics, ScalingDecision

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
@@ -36,9 +36,8 @@ if TYPE_CHECKING:
     from decube.kube.usage.reports import ResourceUsageCache
     from decube.registry.cache.catalogue import KindCatalogue
 
-MetricReading: TypeAlias = Mapping[str, PodMetric] | int | MetricError
+type MetricReading = Mapping[str, PodMetric] | int | MetricError
 """A value for each pod by name, one value in milli-units, or the reason why there is none."""
-T = TypeVar("T")
 _VERSIONS: Final = ("v1", "v1beta2", "v1beta1")
 _DEFAULT_WINDOW_S: Final = 60
 _INT64_MAX: Final = 2**63 - 1
@@ -228,7 +227,9 @@ class MetricsClient:
         return server
 
 
-async def _send_metrics_api_get(server: ExtensionServer, path: str, result: type[T], api: str) -> T:
+async def _send_metrics_api_get[T](
+    server: ExtensionServer, path: str, result: type[T], api: str
+) -> T:
     try:
         return await server.request_json("GET", path, result)
     except StatusError as error:

@@ -1,7 +1,8 @@
 """Decides node by node which daemon pods to create and delete.
 
 A rolling update replaces at most `maxUnavailable` pods at a time. With `maxSurge`, a node's new pod
-starts first, and its old pod is deleted when the new one is available.
+starts first, and its old pod is deleted when the new one is available, or when it is not ready
+itself. The old pod of an add-on stays even then.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.controllers.runtime.plan import shortest_requeue_delay_s
 from decube.controllers.workloads.counts import resolve_int_or_percent
+from decube.model.addons.names import ADDON_LABEL
 
 if TYPE_CHECKING:
     from decube.controllers.daemon_set.placement import NodeEligibility
@@ -49,6 +51,7 @@ class DaemonSetRolloutPlanner:
 
         self._updated_hashes, self._now = updated_hashes, now
         self._min_ready_s = daemon_set["spec"].get("minReadySeconds", 0)
+        self._is_addon = ADDON_LABEL in (daemon_set.get("metadata", {}).get("labels") or {})
         strategy = daemon_set["spec"]["updateStrategy"]
         is_on_delete = strategy.get("type") == "OnDelete"  # It can have a leftover `rollingUpdate`.
         rolling_update = {} if is_on_delete else strategy.get("rollingUpdate") or {}
@@ -97,8 +100,18 @@ class DaemonSetRolloutPlanner:
         new = [pod for pod in active if self.is_pod_updated(pod)]
         old = [pod for pod in active if not self.is_pod_updated(pod)]
         self.pods_to_delete += [*new[1:], *old[1:]]
-        if new and old and (not old[0].is_ready or self.is_pod_available(new[0])):
+        if new and old and self._may_replace(old[0], new[0]):
             self.pods_to_delete.append(old[0])
+
+    def _may_replace(self, old: PodSummary, new: PodSummary) -> bool:
+        """Return whether a node's old pod can go, now that it has a new one.
+
+        A few failed probes must not cost the ingress controller the only pod whose image the node
+        has. So the old pod of an add-on only goes early to make room.
+        """
+        if self.is_pod_available(new):
+            return True
+        return not old.is_ready and (not self._is_addon or new.is_unschedulable)
 
     def _plan_terminal_pod_delete(self, pod: PodSummary) -> None:
         """Plan deleting a succeeded daemon pod now, or a failed one after a backoff."""

@@ -16,6 +16,7 @@ from decube.controllers.deployment.replica_sets import (
     max_surge,
     max_unavailable,
 )
+from decube.kube.fencing.marks import singleton_of
 from decube.kube.workloads import DESIRED_REPLICAS_ANNOTATION, MAX_REPLICAS_ANNOTATION
 
 if TYPE_CHECKING:
@@ -80,7 +81,9 @@ def advance_rollout(
 
 
 def _is_rolling_update(deployment: Deployment) -> bool:
-    return deployment["spec"]["strategy"]["type"] == "RollingUpdate"
+    # A singleton is recreated, since its new pod cannot get ready while the old one runs.
+    spec = deployment["spec"]
+    return spec["strategy"]["type"] == "RollingUpdate" and not singleton_of(spec["template"])
 
 
 def _is_new_replica_set_saturated(new: PlannedReplicaSet, desired: int) -> bool:

@@ -5,9 +5,7 @@ Upstream has two controllers for this. A single controller lists a Service's pod
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from decube.controllers.endpoints.pods import (
     PodEndpoints,

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
-from typing import TYPE_CHECKING, Final, Protocol, cast
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, Protocol, cast, override
 
 from decube.controllers.endpoints.mirroring import SKIP_MIRROR_LABEL
 from decube.controllers.runtime.controller import Controller
@@ -29,7 +27,7 @@ from decube.kube.api import (
 )
 from decube.kube.kinds import ENDPOINT_SLICES, ENDPOINTS, NAMESPACES, SERVICES, ResourceKind
 from decube.kube.metadata import (
-    AnyObjectT,
+    AnyObject,
     ObjectKey,
     annotations_of,
     is_terminating,
@@ -123,7 +121,7 @@ class KubernetesServiceController(Controller[Namespace]):
         return ReconcilePlan(steps, _POLL_S)
 
 
-def _plan_create_or_update(
+def _plan_create_or_update[AnyObjectT: AnyObject](
     kind: ResourceKind[AnyObjectT], desired: AnyObjectT, snapshot: CacheSnapshot
 ) -> list[Step]:
     """Plan creating the `kubernetes` Service or its endpoints, or restoring their desired fields.

@@ -5,9 +5,7 @@ The service proxy and DNS read only EndpointSlices.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from decube.controllers.endpoints.controller import ENDPOINTS_MANAGED_BY, LAST_CHANGE_TRIGGER_TIME
 from decube.controllers.endpoints.slices import (

@@ -11,10 +11,9 @@ import base64
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, override
 
 import msgspec
-from typing_extensions import override
 
 from decube.controllers.https import requests
 from decube.controllers.https.orders import AcmeOrders, Job, Progress
@@ -245,15 +244,9 @@ def _plan_report(plan: ReconcilePlan, ingress: Ingress, problem: CertificateProb
     text = msgspec.json.encode(problem).decode() if problem else ""
     if annotations_of(ingress).get(https.PROBLEM_ANNOTATION, "") != text:
         # As a status update, which admission allows even if a team has lost the host.
-        plan.steps.append(plan_update(ingress, partial(_with_problem, text), "status"))
+        report = partial(requests.with_annotation, https.PROBLEM_ANNOTATION, text)
+        plan.steps.append(plan_update(ingress, report, "status"))
     if problem:
         message = f"{problem.message}; {problem.next_step}"
         event = EventToRecord(problem.reason, message, is_warning=True, involved_object=ingress)
         plan.events.append(event)
-
-
-def _with_problem(text: str, ingress: Ingress) -> Ingress:
-    annotations = {**annotations_of(ingress), https.PROBLEM_ANNOTATION: text}
-    if not text:
-        del annotations[https.PROBLEM_ANNOTATION]
-    return {**ingress, "metadata": {**ingress["metadata"], "annotations": annotations}}

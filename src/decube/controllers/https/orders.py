@@ -11,12 +11,14 @@ import asyncio
 from contextlib import suppress
 from datetime import UTC, datetime
 from importlib import import_module
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from itertools import filterfalse
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from decube.controllers.https import self_check
+from decube.controllers.https.dns_proofs import publish_proofs, remove_proofs
 from decube.controllers.https.limits import Limits
 from decube.controllers.https.records import CaFailure, list_records, load_record, save_record
 from decube.kit.crypto.ca import key_pem
@@ -25,6 +27,7 @@ from decube.kit.crypto.summary import summarize_certificate
 from decube.kit.tasks import run_in_network_thread
 from decube.kube.kinds import SECRETS
 from decube.kube.metadata import name_of
+from decube.model.https import NAMESPACE, CertificateProblem
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -34,14 +37,19 @@ if TYPE_CHECKING:
     from decube.controllers.https.records import Account, OrderRecord
     from decube.controllers.runtime.controller import ControllerContext
     from decube.kube.api import Namespace
-    from decube.model.https import CertificateProblem
 
-T = TypeVar("T")
 _HOUR_S: Final = 3600.0
 _SELF_CHECK_PAUSE_S_MAX: Final = 60.0
 _ROUTING_S: Final = 5.0
 _SELF_CHECKS_MAX: Final = 4096
 _POLL_S_MAX: Final = 300.0
+_DAMAGE_POLL_S: Final = 5.0
+_SLOW_ORDER_S: Final = 900.0
+_SLOW_ORDER: Final = CertificateProblem(
+    "OrderFailed",
+    "the CA has neither completed nor rejected the order within 15 minutes",
+    "see whether the CA waits for an approval, or has an outage; DeCube keeps asking",
+)
 
 
 class Job(NamedTuple):
@@ -87,6 +95,12 @@ class AcmeOrders:
     async def advance(self, job: Job, context: ControllerContext) -> Progress:
         """Take the next step if one is due. Raises `StatusError` if the store fails."""
         record = await load_record(context.registry, job.name)
+        if record is not None:
+            return await self._advance(job, record, context)
+        next_s = context.clock.now().timestamp() + _DAMAGE_POLL_S
+        return Progress("", "", _damaged_record_problem(job), next_s)
+
+    async def _advance(self, job: Job, record: OrderRecord, context: ControllerContext) -> Progress:
         if record.account != job.account.uid:
             record.account, record.order_url = job.account.uid, ""
         if record.settings_version != job.account.version:
@@ -100,16 +114,7 @@ class AcmeOrders:
                 return Progress(record.chain, record.key, problem, failed.retry_at_s)
             if not record.written_at_s and (denial := await _open_record(job, record, context)):
                 return Progress("", "", denial, now_s + _HOUR_S)
-            try:
-                if record.order_url:
-                    await self._continue_order(job, record, context)
-                elif is_due:
-                    await self._create_order(job, record, context)
-                else:
-                    await self._check_renewal_time(job, record, context)
-            except CaFailure as failure:
-                record.note_failure(failure, context.clock.now().timestamp())
-            await save_record(context.registry, job.name, record, now_s)
+            await self._take_step(job, record, context)
         problem, next_s = record.problem, _next_step_at_s(record)
         if problem and not record.order_url:
             time = f"{datetime.fromtimestamp(next_s, UTC):%Y-%m-%d %H:%M} UTC"
@@ -118,6 +123,22 @@ class AcmeOrders:
             )
         return Progress(record.chain, record.key, problem, next_s)
 
+    async def _take_step(self, job: Job, record: OrderRecord, context: ControllerContext) -> None:
+        now_s = context.clock.now().timestamp()
+        try:
+            if record.order_url:
+                await self._continue_order(job, record, context)
+            elif now_s >= record.renew_at_s:
+                await self._create_order(job, record, context)
+            else:
+                await self._check_renewal_time(job, record, context)
+        except CaFailure as failure:
+            record.note_failure(failure, context.clock.now().timestamp())
+        await save_record(context.registry, job.name, record, now_s)
+        if record.proofs and not record.order_url:
+            await remove_proofs(record, job.account.settings)
+            await save_record(context.registry, job.name, record, now_s)
+
     async def _check(self, job: Job, now_s: float) -> _FailedCheck | None:
         last = self._failed_checks.pop(job.name, None)
         if last and last.settings_version != job.account.version:
@@ -125,7 +146,7 @@ class AcmeOrders:
         if last is None or now_s >= last.retry_at_s:
             expected = self._identity.key_authorization(job.account.uid, self_check.TOKEN)
             settings = job.account.settings
-            for host in job.hosts:
+            for host in filterfalse(settings.dns_zone_of, job.hosts):
                 if problem := await self_check.check_host(host, expected, job.nodes, settings):
                     break
             else:
@@ -141,22 +162,29 @@ class AcmeOrders:
         self, job: Job, record: OrderRecord, context: ControllerContext
     ) -> None:
         # A store that cannot keep the order, as when it is full, must not cause many of them.
-        record.order_key = key = key_pem(ec.generate_private_key(ec.SECP256R1())).decode()
-        record.ordered_at_s = context.clock.now().timestamp()
+        record.order_key = key_pem(ec.generate_private_key(ec.SECP256R1())).decode()
+        record.ordered_at_s, record.stale_reads = context.clock.now().timestamp(), 0
         await save_record(context.registry, job.name, record, record.ordered_at_s)
         record.order_url, _ = await self._call(
-            job, context, lambda client: client.create_order(key, job.hosts)
+            job, context, lambda client: client.create_order(job.hosts, record.chain)
         )
 
     async def _continue_order(
         self, job: Job, record: OrderRecord, context: ControllerContext
     ) -> None:
         url, key = record.order_url, record.order_key
-        chain, retry_after_s = await self._call(
+        (chain, proofs), retry_after_s = await self._call(
             job, context, lambda client: client.advance_order(url, key, job.hosts)
         )
+        settings = job.account.settings
+        if proofs and await publish_proofs(proofs, settings, (job.name, record), context):
+            (chain, _), retry_after_s = await self._call(
+                job, context, lambda client: client.advance_order(url, key, job.hosts, proofs)
+            )
         now_s = context.clock.now().timestamp()
         if not chain:
+            if now_s - record.ordered_at_s > _SLOW_ORDER_S and record.problem is None:
+                record.problem = _SLOW_ORDER
             pause_s = max(1.0, min((now_s - record.ordered_at_s) / 4, _POLL_S_MAX))
             record.retry_at_s = now_s + max(pause_s, min(retry_after_s, _HOUR_S))
             return
@@ -179,7 +207,7 @@ class AcmeOrders:
             pause_s = min(max(retry_after_s or 6 * _HOUR_S, 60.0), 24 * _HOUR_S)
         record.check_renewal_at_s = context.clock.now().timestamp() + pause_s
 
-    async def _call(
+    async def _call[T](
         self, job: Job, context: ControllerContext, call: Callable[[AcmeClient], T]
     ) -> tuple[T, float]:
         """Return the result of a blocking call, and the `Retry-After` of its last response."""
@@ -191,6 +219,14 @@ class AcmeOrders:
                 self._client = job.account, client
             client = self._client[1]
             return await run_in_network_thread(lambda: call(client)), client.retry_after_s
+
+
+def _damaged_record_problem(job: Job) -> CertificateProblem:
+    return CertificateProblem(
+        "OrderRecordDamaged",
+        "the record of its orders is damaged, so a new one could exceed the CA's rate limits",
+        f"to order anew, an administrator runs `decube delete secret/{job.name} -n {NAMESPACE}`",
+    )
 
 
 async def _open_record(

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import base64
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
+from decube.kit.backoff import BackoffPolicy
 from decube.kube.errors import StatusError
 from decube.kube.kinds import SECRETS
 from decube.kube.metadata import CONTROLLER_FIELD_MANAGER, uid_of
@@ -28,22 +29,43 @@ RECORD_LABEL: Final = "decube.io/acme-order"
 """Its value is the namespace that ordered."""
 _KEY: Final = "record.json"
 _MESSAGE_LENGTH_MAX: Final = 600
-_REJECTED_S: Final = (300.0, 6 * 3600.0)
+_REJECTED: Final = BackoffPolicy(initial_s=300.0, max_s=6 * 3600.0)
 """The first and the longest pause. Let's Encrypt allows five failed validations an hour."""
-_UNAVAILABLE_S: Final = (10.0, 1800.0)
+_UNAVAILABLE: Final = BackoffPolicy(initial_s=10.0, max_s=1800.0)
+_STALE: Final = BackoffPolicy(initial_s=2.0, max_s=60.0)
+_STALE_READS_MAX: Final = 7
+_ORDER_AGE_S_MAX: Final = 7 * 86_400.0
+"""Let's Encrypt's orders last that long. It ends those whose responses we cannot read."""
 _RETRY_AFTER_S_MAX: Final = 8 * 86_400.0
 
 
 class CaFailure(Exception):
-    """A request to the CA failed. After a temporary failure, the order can continue."""
+    """A request to the CA failed. After a temporary failure, the order can continue.
+
+    One that `may_be_stale` is final only if it persists: a replica can lack what the CA just made.
+    """
 
     def __init__(
-        self, message: str, hint: str, *, is_temporary: bool = False, retry_after_s: float = 0
+        self,
+        message: str,
+        hint: str,
+        *,
+        is_temporary: bool = False,
+        may_be_stale: bool = False,
+        retry_after_s: float = 0,
     ) -> None:
         super().__init__(message)
         self.problem = CertificateProblem("OrderFailed", message[:_MESSAGE_LENGTH_MAX], hint)
         self.is_temporary = is_temporary
+        self.may_be_stale = may_be_stale
         self.retry_after_s = min(retry_after_s, _RETRY_AFTER_S_MAX)
+
+
+class Proof(NamedTuple):
+    """The TXT record of a DNS-01 challenge."""
+
+    name: str
+    value: str
 
 
 class OrderRecord(msgspec.Struct, kw_only=True):
@@ -57,7 +79,11 @@ class OrderRecord(msgspec.Struct, kw_only=True):
     order_url: str = ""
     order_key: str = ""
     ordered_at_s: float = 0
+    proofs: list[Proof] = []
+    """Those that may exist in DNS."""
+    published_at_s: float = 0
     failures: int = 0
+    stale_reads: int = 0
     problem: CertificateProblem | None = None
     retry_at_s: float = 0
     blocked_until_s: float = 0
@@ -71,12 +97,16 @@ class OrderRecord(msgspec.Struct, kw_only=True):
 
     def note_failure(self, failure: CaFailure, now_s: float) -> None:
         """Back off, and give up the order unless it can continue."""
-        first_s, longest_s = _UNAVAILABLE_S if failure.is_temporary else _REJECTED_S
-        self.retry_at_s = now_s + min(first_s * 2 ** min(self.failures, 16), longest_s)
+        if failure.may_be_stale and self.order_url and self.stale_reads < _STALE_READS_MAX:
+            self.retry_at_s = now_s + _STALE.ceiling_s(self.stale_reads)
+            self.stale_reads += 1
+            return
+        retries = _UNAVAILABLE if failure.is_temporary else _REJECTED
+        self.retry_at_s = now_s + retries.ceiling_s(self.failures)
         self.blocked_until_s = now_s + failure.retry_after_s
         self.failures += 1
         self.problem = failure.problem
-        if not failure.is_temporary:
+        if not failure.is_temporary or now_s - self.ordered_at_s > _ORDER_AGE_S_MAX:
             self.order_url = self.order_key = ""
 
 
@@ -104,23 +134,26 @@ def secret_value(secret: Secret, key: str) -> bytes:
     return base64.b64decode((secret.get("data") or {}).get(key) or "")
 
 
-def decode_record(secret: Secret) -> OrderRecord:
-    """Return the record in a Secret, or an empty one if it is damaged."""
+def decode_record(secret: Secret) -> OrderRecord | None:
+    """Return the record in a Secret, or None if it is damaged."""
     try:
         return msgspec.json.decode(secret_value(secret, _KEY), type=OrderRecord)
-    except msgspec.DecodeError:
-        return OrderRecord()
+    except ValueError:
+        return None
 
 
 def list_records(snapshot: CacheSnapshot, namespace: str) -> list[OrderRecord]:
     """Return the records of a namespace, also those of deleted ones with its name."""
     cached = snapshot.list_undecoded_objects(SECRETS, https.NAMESPACE)
     own = (secret for secret in cached if secret.labels.get(RECORD_LABEL) == namespace)
-    return [decode_record(secret.decode()) for secret in own]
+    return [decode_record(secret.decode()) or OrderRecord() for secret in own]
 
 
-async def load_record(registry: Registry, name: str) -> OrderRecord:
-    """Read a record from the store: a stale one would repeat an order. Raises `StatusError`."""
+async def load_record(registry: Registry, name: str) -> OrderRecord | None:
+    """Read a record from the store: a stale one would repeat an order. Raises `StatusError`.
+
+    A missing one is empty, and a damaged one is None.
+    """
     try:
         return decode_record(await registry.get(SECRETS, https.NAMESPACE, name))
     except StatusError as error:

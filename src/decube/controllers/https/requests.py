@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from decube.controllers.https.limits import Limits
+from decube.controllers.https.records import read_account
 from decube.kube.kinds import INGRESSES, NAMESPACES
 from decube.kube.metadata import annotations_of, is_terminating
 from decube.kube.teams.ingresses import covers_host, hosts_of_ingress, names_and_wildcards
@@ -101,11 +102,12 @@ def review_requests(
     """
     limits = Limits.of_namespace(snapshot.get(NAMESPACES, "", namespace))
     reserved, certificates, hosts = names_and_wildcards(published_hosts(snapshot)), 0, 0
+    account = read_account(snapshot)
     for request in sorted(collect_requests(ingresses), key=lambda request: request.created_at):
-        problem = validate_request(request, namespace, teams)
+        problem = validate_request(request, namespace, teams, account.settings if account else None)
         if problem is None and namespace != https.NAMESPACE:
             problem = limits.check_totals(certificates + 1, hosts + len(request.hosts))
-            if shared := reserved.intersection(request.hosts):  # An older server can admit it.
+            if shared := reserved.intersection(request.hosts):  # It may predate the reservation.
                 cause = f"{min(shared)} is reserved for DeCube's web page"
                 problem = CertificateProblem(_INVALID, cause, "use another host")
         if problem is None:
@@ -114,10 +116,14 @@ def review_requests(
 
 
 def validate_request(
-    request: CertificateRequest, namespace: str, teams: Mapping[str, Sequence[str]]
+    request: CertificateRequest,
+    namespace: str,
+    teams: Mapping[str, Sequence[str]],
+    settings: https.AcmeSettings | None = None,
 ) -> CertificateProblem | None:
     """Return why a request cannot be fulfilled; None if it can."""
-    name, wildcard = request.secret_name, next((h for h in request.hosts if "*" in h), "")
+    name, wildcards = request.secret_name, (host for host in request.hosts if "*" in host)
+    wildcard = next((h for h in wildcards if not (settings and settings.dns_zone_of(h))), "")
     if not request.issuers <= {https.ACME, https.CLUSTER_CA}:
         cause, step = f"{https.ISSUER_KEY} has an unknown value", "set it to acme or cluster-ca"
     elif not name:
@@ -127,15 +133,16 @@ def validate_request(
     elif len(request.hosts) > _HOSTS_MAX:
         cause, step = f"the Secret {name} has over {_HOSTS_MAX} hosts", "use several Secrets"
     elif wildcard and request.issuer == https.ACME:
-        cause, step = f"HTTP-01 cannot prove {wildcard}", "list the names, or use cert-manager"
-    elif host := _find_foreign_host(request.hosts, namespace, teams):
+        cause = f"HTTP-01 cannot prove {wildcard}, and no DNS provider has its zone"
+        step = "list the names, or see `decube manual https#wildcards`"
+    elif host := find_foreign_host(request.hosts, namespace, teams):
         cause, step = f"{host} is not a host of this namespace", "see `decube manual teams`"
     else:
         return None
     return CertificateProblem(_INVALID, cause, step)
 
 
-def _find_foreign_host(
+def find_foreign_host(
     hosts: Sequence[str], namespace: str, teams: Mapping[str, Sequence[str]]
 ) -> str:
     """Check again what admission has: a team can lose a host, and a wildcard can match one."""
@@ -146,3 +153,11 @@ def _find_foreign_host(
         if not is_own or covers_host(others, host) or host in wildcards:
             return host
     return ""
+
+
+def with_annotation(key: str, text: str, ingress: Ingress) -> Ingress:
+    """Return an Ingress with the annotation of a problem, or without it if `text` is empty."""
+    annotations = {**annotations_of(ingress), key: text}
+    if not text:
+        del annotations[key]
+    return {**ingress, "metadata": {**ingress["metadata"], "annotations": annotations}}

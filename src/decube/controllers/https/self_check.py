@@ -1,18 +1,19 @@
 """Tries what the CA will do before an order, because the CA counts failed validations.
 
 Users choose the host names, so the check never connects to loopback, link-local or metadata
-addresses, follows no redirect, and reports no content.
+addresses, and reports no content. Of redirects, it follows only that to HTTPS at the same address.
 """
 
 from __future__ import annotations
 
 import asyncio
+import ssl
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
+from decube.controllers.https.name_servers import resolve_addresses
 from decube.kit.errors import system_reason
-from decube.kit.http.outgoing import Dialer, send_request
-from decube.kit.net.addresses import Address, parse_address
+from decube.kit.http.outgoing import Dialer, OutgoingResponse, send_request
 from decube.kit.net.denied_addresses import denial_reason, read_address
 from decube.model.https import CHALLENGE_PATH, AcmeSettings, CertificateProblem
 
@@ -21,9 +22,10 @@ if TYPE_CHECKING:
 
 TOKEN: Final = "decube-self-check"  # noqa: S105 - public
 NOT_ROUTED: Final = "ChallengeNotRouted"
+_PATH: Final = f"{CHALLENGE_PATH}{TOKEN}"
 _TIMEOUT_S: Final = 5.0
+_BODY_BYTES_MAX: Final = 16 * 1024
 _ADDRESSES_MAX: Final = 16
-_DIRECT: Final = Dialer(environment={})
 _ADDON_HINT: Final = "run `decube addons enable ingress`, which also updates the add-on"
 
 
@@ -46,10 +48,7 @@ async def _check_through_dns(
 ) -> CertificateProblem | None:
     targets = f"a node ({', '.join(nodes[:3])})" if nodes else "a node"
     dns_hint = f"point the DNS records of {host} at {targets}"
-    try:
-        addresses = sorted(set(await _resolve(host, resolver)))[:_ADDRESSES_MAX]
-    except OSError:
-        addresses = []
+    addresses = sorted(set(await resolve_addresses(host, resolver)))[:_ADDRESSES_MAX]
     if not addresses:
         return _problem("HostNotInDns", f"DNS has no address for {host}", dns_hint)
     for address in addresses:
@@ -59,6 +58,7 @@ async def _check_through_dns(
     for address, result in results.items():
         if isinstance(result, int):
             cause = f"DNS gives {address} for {host}, where another server has port 80"
+            cause += f", or a proxy does not pass on challenges: status {result}"
             return _problem("WrongAddress", cause, dns_hint if nodes else _ADDON_HINT)
     if None in results.values():  # This machine may lack a route to the others, as with IPv6.
         return None
@@ -75,17 +75,13 @@ async def _fetch_all(addresses: Sequence[str], host: str, expected: str) -> list
     """Return for each address None, the status of a wrong response, or why there is none."""
 
     async def fetch(address: str) -> int | str | None:
-        url = f"http://{Address(address, 80)}{CHALLENGE_PATH}{TOKEN}"
         try:
-            async with asyncio.timeout(_TIMEOUT_S):
-                response = await send_request(
-                    "GET",
-                    url,
-                    timeout_s=_TIMEOUT_S,
-                    bytes_max=1024,
-                    headers={"Host": host},
-                    dialer=_DIRECT,
-                )
+            async with asyncio.timeout(2 * _TIMEOUT_S):
+                response = await _get_challenge(address, host, None)
+                if response.headers.get("location") in {
+                    f"https://{host}{port}{_PATH}" for port in ("", ":443")
+                }:
+                    response = await _get_challenge(address, host, _unverified_context())
         except TimeoutError:
             return "timed out"
         except OSError as error:
@@ -97,17 +93,18 @@ async def _fetch_all(addresses: Sequence[str], host: str, expected: str) -> list
     return await asyncio.gather(*map(fetch, addresses))
 
 
-async def _resolve(host: str, resolver: str) -> Sequence[str]:
-    """Return the addresses of a host. Raises `OSError`."""
-    if not resolver:
-        async with asyncio.timeout(2 * _TIMEOUT_S):
-            return await _DIRECT.resolve(host, 80)
-    import dns.asyncresolver  # noqa: PLC0415 - 10 MB
-    import dns.exception  # noqa: PLC0415
+async def _get_challenge(address: str, host: str, tls: ssl.SSLContext | None) -> OutgoingResponse:
+    async def resolve(_host: str, _port: int) -> list[str]:
+        return [address]
 
-    server, client = parse_address(resolver), dns.asyncresolver.Resolver(configure=False)
-    client.port, client.nameservers = server.port, [server.host]
-    try:
-        return list((await client.resolve_name(f"{host}.", lifetime=_TIMEOUT_S)).addresses())
-    except dns.exception.DNSException:
-        return []
+    url, dialer = f"{'https' if tls else 'http'}://{host}{_PATH}", Dialer({}, resolve)
+    return await send_request(
+        "GET", url, timeout_s=_TIMEOUT_S, bytes_max=_BODY_BYTES_MAX, tls=tls, dialer=dialer
+    )
+
+
+def _unverified_context() -> ssl.SSLContext:
+    """Return a context that accepts any certificate, as a CA does: the host may have none yet."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context

@@ -6,10 +6,9 @@ A second controller removes the tracking finalizer from pods whose Job is finish
 from __future__ import annotations
 
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, override
 
 from msgspec.structs import replace
-from typing_extensions import override
 
 from decube.controllers.job.failure_policy import JobBackoffRecord, pod_finish_time
 from decube.controllers.job.outcome import (

@@ -1,5 +1,7 @@
 """Taints nodes by condition, and evicts the pods that do not tolerate a `NoExecute` taint.
 
+On a node that is confirmed lost, the stateless pods of applications do not wait for that.
+
 `tolerationSeconds` counts from when this server first saw the taint. So after a restart, no pod is
 evicted for time that passed while the server was down.
 """
@@ -8,10 +10,9 @@ from __future__ import annotations
 
 import math
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, override
 
 import msgspec
-from typing_extensions import override
 
 from decube.controllers.node_lifecycle.taints import with_condition_taints
 from decube.controllers.pod_garbage_collector import plan_marking_pod_failed
@@ -32,16 +33,27 @@ from decube.kube.conditions import (
     with_condition,
     with_observed_generation,
 )
-from decube.kube.kinds import NODES, PODS
+from decube.kube.kinds import NAMESPACES, NODES, PODS
+from decube.kube.lost_nodes.replacement import is_replaced_quickly
+from decube.kube.lost_nodes.verdict import is_lost
 from decube.kube.metadata import ObjectKey, is_terminating, key_of, name_of, namespace_of, uid_of
+from decube.kube.node_affinity import RequiredNodeAffinityMatcher
 from decube.kube.nodes import ready_condition_status
-from decube.kube.pods import has_no_containers, is_ready, is_terminal
-from decube.kube.taints import find_toleration, is_out_of_service, taints_of
+from decube.kube.placement.images import can_continue_on
+from decube.kube.pods import has_no_containers, init_and_regular_containers, is_ready, is_terminal
+from decube.kube.taints import (
+    find_toleration,
+    is_out_of_service,
+    taints_of,
+    untolerated_blocking_taints,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from decube.controllers.runtime.snapshot import CachedObject, CacheSnapshot
+
+_LOST_NODE_RECHECK_S: Final = 5.0
 
 
 class _NodeEvictionState(msgspec.Struct):
@@ -63,6 +75,7 @@ class NodeLifecycleController(Controller[Node]):
     name = "node-lifecycle-controller"
     event_source = "taint-eviction-controller"
     kind = NODES
+    reads = (NAMESPACES,)
 
     def __init__(self) -> None:
         self._troubled: dict[str, _NodeEvictionState] = {}
@@ -107,6 +120,8 @@ class NodeLifecycleController(Controller[Node]):
             plan.steps += _plan_marking_pods_not_ready(bound_pods, state, now)
         else:
             state.marked_not_ready = {}
+        if is_lost(node):
+            pods = _plan_quick_evictions(plan, node, pods, snapshot)
         _plan_taint_evictions(plan, pods, taints, state, snapshot)
         return plan
 
@@ -128,6 +143,42 @@ def _plan_marking_pods_not_ready(
             yield plan_update(pod, partial(mark, version), "status")
 
 
+def _plan_quick_evictions(
+    plan: ReconcilePlan, lost: Node, pods: list[Pod], snapshot: CacheSnapshot
+) -> list[Pod]:
+    """Plan evicting the pods of a lost node that another node can replace. Return the others."""
+    remaining = []
+    for pod in pods:
+        labels = snapshot.object_labels(NAMESPACES, "", namespace_of(pod))
+        if is_terminal(pod) or not is_replaced_quickly(pod, labels):
+            remaining.append(pod)
+        elif _has_other_node(pod, lost, snapshot):
+            cause = f"its node {pod['spec']['nodeName']} is lost"
+            plan.steps.append(_plan_eviction(pod, snapshot.timestamp, cause))
+        else:  # If its node is only cut off, evicting it would cause a restart for nothing.
+            remaining.append(pod)
+            plan.requeue_after_s = _LOST_NODE_RECHECK_S
+    return remaining
+
+
+def _has_other_node(pod: Pod, lost: Node, snapshot: CacheSnapshot) -> bool:
+    """Return whether a ready node matches a pod's node affinity, tolerations and images."""
+    containers = list(init_and_regular_containers(pod["spec"]))
+    affinity = RequiredNodeAffinityMatcher(pod["spec"])
+    tolerations = pod["spec"].get("tolerations", ())
+    nodes = (
+        snapshot.decode_full_object(cached)
+        for cached in snapshot.list_undecoded_objects(NODES)
+        if affinity.matches(cached.name, cached.labels)
+    )
+    return any(
+        ready_condition_status(node) == "True"
+        and not untolerated_blocking_taints(taints_of(node), tolerations)
+        and all(can_continue_on(container, lost, node) for container in containers)
+        for node in nodes
+    )
+
+
 def _plan_taint_evictions(
     plan: ReconcilePlan,
     pods: list[Pod],
@@ -147,7 +198,7 @@ def _plan_taint_evictions(
         if remaining_s > 0:
             plan.requeue_after_s = shortest_requeue_delay_s([plan.requeue_after_s, remaining_s])
         else:
-            plan.steps.append(_plan_pod_delete_for_taint(pod, snapshot.timestamp))
+            plan.steps.append(_plan_eviction(pod, snapshot.timestamp))
 
 
 def min_toleration_s(pod: Pod, taints: list[Taint]) -> float | None:
@@ -161,14 +212,15 @@ def min_toleration_s(pod: Pod, taints: list[Taint]) -> float | None:
     return shortest_requeue_delay_s(limits_s)
 
 
-def _plan_pod_delete_for_taint(pod: Pod, now: str) -> Step:
+def _plan_eviction(pod: Pod, now: str, cause: str = "") -> Step:
     disruption = disruption_target_condition(
-        "DeletionByTaintManager", "Taint manager: deleting due to NoExecute taint"
+        "DeletionByTaintManager", cause or "Taint manager: deleting due to NoExecute taint"
     )
     disruption = with_observed_generation({**disruption, "lastTransitionTime": now}, pod)
     mutate = partial(_with_pod_condition, disruption)
     updates = [] if is_terminal(pod) else [plan_update(pod, mutate, "status")]
     message = f"Marking for deletion Pod {namespace_of(pod)}/{name_of(pod)}"
+    message += cause and f": {cause}"
     evicted = EventToRecord("TaintManagerEviction", message, involved_object=pod)
     return attach_events_to_api_write(plan_delete(pod, after=updates), on_success=evicted)
 

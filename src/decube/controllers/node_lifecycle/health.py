@@ -6,6 +6,9 @@ it, so clock skew does not matter, and after a restart each node gets the full g
 After a restart or failover, thousands of agents need a while to connect again. While a crowd of
 late nodes keeps returning, none counts as lost, for two minutes beyond its grace period at most.
 
+A node that its peers have confirmed lost (`loss.py`) is tainted only after its grace period too,
+so tolerations end when they would under Kubernetes.
+
 If many nodes fail at once, the cause is more likely the network. So in each zone only one node in
 10 seconds gets the `NoExecute` taint. If 55 % of a zone have failed, it is one in 100 seconds, or
 none in a small zone. If no node at all is ready, the taints are removed.
@@ -25,6 +28,7 @@ from decube.controllers.node_lifecycle.taints import (
 from decube.controllers.runtime.plan import Step, plan_update
 from decube.kube.conditions import find_condition
 from decube.kube.kinds import LEASES, NODES
+from decube.kube.lost_nodes.verdict import is_lost
 from decube.kube.metadata import labels_of, name_of, uid_of
 from decube.kube.namespaces import NODE_LEASE_NAMESPACE
 from decube.kube.taints import taints_of
@@ -78,6 +82,7 @@ class _LastObservedHeartbeat(NamedTuple):
     last_heartbeat_time: str
     heartbeat_seen_s: float
     health: NodeHealth
+    is_confirmed_lost: bool
 
 
 class NodeHealthTracker:
@@ -95,6 +100,8 @@ class NodeHealthTracker:
         self._limiter = ZoneEvictionLimiter()
         self._late_nodes: set[str] = set()
         """Those that had missed a heartbeat at the last check, but were not marked as lost."""
+        self._spared_nodes: set[str] = set()
+        """Those that are confirmed lost, but still within their grace period."""
         self._postponed_until_s = -math.inf
 
     @property
@@ -119,7 +126,7 @@ class NodeHealthTracker:
         next_expiry_s = math.inf
         observations: dict[str, _LastObservedHeartbeat] = {}
         newly_not_ready: list[Node] = []
-        late: set[str] = set()
+        late, spared = set[str](), set[str]()
         expired: list[tuple[float, CachedObject[Node]]] = []
         for count, cached in enumerate(snapshot.list_undecoded_objects(NODES), 1):
             if count % _NODES_PER_BATCH == 0:
@@ -142,24 +149,26 @@ class NodeHealthTracker:
                 if was_ready and not seen.health.is_ready:
                     newly_not_ready.append(node)
             observations[name] = seen
-            if seen.health.is_unreachable:
-                continue
             grace_s = self._grace_s if seen.last_heartbeat_time else _NODE_STARTUP_GRACE_S
             expiry_s = max(seen.heartbeat_seen_s, lease_renewed_s(name)) + grace_s
+            if seen.health.is_unreachable:
+                if seen.is_confirmed_lost and now_s <= expiry_s:
+                    spared.add(name)
+                continue
             next_expiry_s = min(next_expiry_s, expiry_s)
             if now_s > expiry_s - grace_s + _LATE_S:
                 late.add(name)
             if now_s - cache_age_s > expiry_s:
                 expired.append((expiry_s, cached))
         self._observations, self.next_expiry_s = observations, next_expiry_s
-        self.newly_not_ready = newly_not_ready
+        self.newly_not_ready, self._spared_nodes = newly_not_ready, spared
         lost = self._choose_lost_nodes(late, expired, now_s)
         yield from self._plan_updates(snapshot, lost, now_s)
 
     def _plan_updates(
         self, snapshot: CacheSnapshot, lost: list[CachedObject[Node]], now_s: float
     ) -> Iterator[list[Step]]:
-        mutate = partial(_with_node_conditions_unknown, now=snapshot.timestamp)
+        mutate = partial(with_node_conditions_unknown, now=snapshot.timestamp)
         steps: list[Step] = []
         for cached in lost:
             if len(steps) == _NODES_PER_BATCH:
@@ -186,7 +195,10 @@ class NodeHealthTracker:
         return lost
 
     def _plan_eviction_taint_updates(self, snapshot: CacheSnapshot, now_s: float) -> Iterator[Step]:
-        nodes = [seen.health for seen in self._observations.values()]
+        nodes = [
+            seen.health._replace(needs_taint=False) if name in self._spared_nodes else seen.health
+            for name, seen in self._observations.items()
+        ]
         decision = self._limiter.choose_nodes_to_taint(nodes, now_s)
         for name in decision.nodes_to_taint:
             if (node := snapshot.get(NODES, "", name)) is not None:
@@ -229,6 +241,7 @@ def _observe_node_heartbeat(
             needs_taint=status in ("False", "Unknown") and not is_tainted,
             is_excluded=_EXCLUDE_DISRUPTION_LABEL in labels_of(node),
         ),
+        is_confirmed_lost=is_lost(node),
     )
 
 
@@ -245,7 +258,7 @@ def _node_zone_key(node: Node) -> str:
     return "/".join(region_and_zone) if any(region_and_zone) else ""
 
 
-def _with_node_conditions_unknown(node: Node, now: str) -> Node:
+def with_node_conditions_unknown(node: Node, now: str) -> Node:
     """Set the conditions that the kubelet reports to Unknown, like `tryUpdateNodeHealth`."""
     status = node.get("status", {})
     conditions = {condition["type"]: condition for condition in status.get("conditions") or ()}

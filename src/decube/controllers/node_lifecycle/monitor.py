@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, override
 
 import structlog
-from typing_extensions import override
 
 from decube.controllers.node_lifecycle.health import NodeHealthTracker
 from decube.controllers.pod_garbage_collector import plan_marking_pod_failed

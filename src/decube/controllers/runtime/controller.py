@@ -19,15 +19,13 @@ from __future__ import annotations
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Hashable, Iterable
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeAlias, TypeVar
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Any, ClassVar, override
 
 from decube.controllers.runtime.plan import FIELD_MANAGER, EventToRecord, ReconcilePlan
 from decube.controllers.runtime.snapshot import CacheSnapshot
 from decube.controllers.runtime.watches import Watch, map_object_to_own_key, map_to_controller_owner
 from decube.kube.events import EventRecorder, InvolvedObject, PendingEvent
-from decube.kube.metadata import AnyObject, AnyObjectT, ObjectKey
+from decube.kube.metadata import AnyObject, ObjectKey
 from decube.registry.event_sink import RegistryEventSink
 
 if TYPE_CHECKING:
@@ -39,8 +37,6 @@ if TYPE_CHECKING:
     from decube.registry.cache.watch_caches import WatchCacheManager
     from decube.registry.service import Registry
     from decube.registry.storage.selection import IndexedObjectFields
-
-KeyT = TypeVar("KeyT", bound=Hashable)
 
 
 class ControllerContext:
@@ -99,7 +95,7 @@ class BaseController:
     on several servers at once."""
 
 
-class ObjectController(BaseController, ABC, Generic[AnyObjectT]):
+class ObjectController[AnyObjectT: AnyObject](BaseController, ABC):
     """The base of controllers that reconcile the objects of one kind, and watch related kinds."""
 
     kind: ResourceKind[AnyObjectT]
@@ -142,7 +138,7 @@ class ObjectController(BaseController, ABC, Generic[AnyObjectT]):
         return list(dict.fromkeys([*(watch.kind for watch in self.all_watches()), *self.reads]))
 
 
-class Controller(ObjectController[AnyObjectT]):
+class Controller[AnyObjectT: AnyObject](ObjectController[AnyObjectT]):
     """A controller that plans its API writes from the watch caches alone, without I/O."""
 
     @abstractmethod
@@ -156,7 +152,7 @@ class Controller(ObjectController[AnyObjectT]):
         return self.plan(obj, snapshot)
 
 
-class CustomQueueController(BaseController, ABC, Generic[KeyT]):
+class CustomQueueController[KeyT: Hashable](BaseController, ABC):
     """The base of controllers that enqueue arbitrary keys themselves, like `WatchesRawSource`."""
 
     @abstractmethod
@@ -168,4 +164,4 @@ class CustomQueueController(BaseController, ABC, Generic[KeyT]):
         """Reconcile a work queue key. Return the requeue delay in seconds; None for no requeue."""
 
 
-AnyController: TypeAlias = ObjectController[Any] | CustomQueueController[Any]
+type AnyController = ObjectController[Any] | CustomQueueController[Any]

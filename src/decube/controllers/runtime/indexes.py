@@ -12,7 +12,7 @@ The caches build an index at its first use, separately for each namespace.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, Final, cast
 
 import msgspec
 
@@ -21,7 +21,7 @@ from decube.controllers.runtime.snapshot import (
     CacheSnapshot,
     new_partial_object_decoder,
 )
-from decube.kube.metadata import AnyObjectT, ObjectKey
+from decube.kube.metadata import AnyObject, ObjectKey
 from decube.model.selector import Selector
 from decube.registry.storage.selection import decode_label_selector
 
@@ -33,11 +33,10 @@ if TYPE_CHECKING:
     from decube.objects.lazy_index import LazyIndex
     from decube.registry.storage.selection import IndexedObjectFields
 
-_ValueT = TypeVar("_ValueT", bound="Hashable")
 _BATCH_SIZE: Final = 100
 
 
-class ObjectIndex(Generic[AnyObjectT, _ValueT]):
+class ObjectIndex[AnyObjectT: AnyObject, ValueT: Hashable]:
     """A cache index over one kind, like `IndexField`. Index values depend only on the object.
 
     The namespace "" stands for the whole cluster.
@@ -46,13 +45,13 @@ class ObjectIndex(Generic[AnyObjectT, _ValueT]):
     def __init__(
         self,
         kind: ResourceKind[AnyObjectT],
-        values_of: Callable[[CachedObject[AnyObjectT]], Collection[_ValueT]],
+        values_of: Callable[[CachedObject[AnyObjectT]], Collection[ValueT]],
     ) -> None:
         self.kind = kind
         self._values_of = values_of
 
     def find(
-        self, snapshot: CacheSnapshot, value: _ValueT, namespace: str = ""
+        self, snapshot: CacheSnapshot, value: ValueT, namespace: str = ""
     ) -> list[CachedObject[AnyObjectT]]:
         """Return the objects that are indexed under a value, without decoding them."""
         index = self._lazy_index(snapshot, namespace)
@@ -60,16 +59,16 @@ class ObjectIndex(Generic[AnyObjectT, _ValueT]):
         return [CachedObject(self.kind, entry) for entry in index.select(value)]
 
     def find_keys(
-        self, snapshot: CacheSnapshot, value: _ValueT, namespace: str = ""
+        self, snapshot: CacheSnapshot, value: ValueT, namespace: str = ""
     ) -> list[ObjectKey]:
         """Return the namespace and name of each object that is indexed under a value."""
         return [cached.key for cached in self.find(snapshot, value, namespace)]
 
-    def count_by_value(self, snapshot: CacheSnapshot, namespace: str = "") -> dict[_ValueT, int]:
+    def count_by_value(self, snapshot: CacheSnapshot, namespace: str = "") -> dict[ValueT, int]:
         """Return the number of objects that are indexed under each value."""
         index = self._lazy_index(snapshot, namespace)
         index.refresh()
-        return {cast("_ValueT", value): index.count(value) for value in index.values()}
+        return {cast("ValueT", value): index.count(value) for value in index.values()}
 
     async def warm_up(self, snapshot: CacheSnapshot, namespace: str = "") -> None:
         """Index the backlog in batches, which the next read would do without yielding the loop."""
@@ -83,9 +82,7 @@ class ObjectIndex(Generic[AnyObjectT, _ValueT]):
     ) -> LazyIndex[Entry[IndexedObjectFields]]:
         return snapshot.lazy_index(self.kind, self._index_values_of_cache_entry, namespace)
 
-    def _index_values_of_cache_entry(
-        self, entry: Entry[IndexedObjectFields]
-    ) -> Collection[_ValueT]:
+    def _index_values_of_cache_entry(self, entry: Entry[IndexedObjectFields]) -> Collection[ValueT]:
         return self._values_of(CachedObject(self.kind, entry))
 
 

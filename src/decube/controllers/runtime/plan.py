@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from functools import partial
-from typing import Any, Final, Generic, TypeAlias, TypeVar, cast
+from typing import Any, Final, cast
 
 import msgspec
 
@@ -21,7 +21,6 @@ from decube.kube.kinds import ResourceKind, built_in_kind
 from decube.kube.metadata import (
     CONTROLLER_FIELD_MANAGER,
     AnyObject,
-    AnyObjectT,
     Object,
     ObjectKey,
     key_of,
@@ -44,7 +43,7 @@ _SUCCESS_EVENTS_MAX: Final = 25
 """The limit for one plan, so that scaling to thousands of pods does not flood the events."""
 _STALE_CACHE_REASONS: Final = frozenset({"NotFound", "Conflict"})
 
-Precondition: TypeAlias = Callable[[Registry], Awaitable[bool]]
+type Precondition = Callable[[Registry], Awaitable[bool]]
 """A live check just before an update, for decisions that must not rely on a stale cache."""
 
 
@@ -72,7 +71,7 @@ def warning_event(reason: str, message: str) -> EventToRecord:
     return EventToRecord(reason, message, is_warning=True)
 
 
-class CreateStep(msgspec.Struct, Generic[AnyObjectT], frozen=True):
+class CreateStep[AnyObjectT: AnyObject](msgspec.Struct, frozen=True):
     """A planned API write that creates an object, or several `copies` with `generateName`.
 
     It is skipped unless the same reconciliation created or deleted all objects in `depends_on`.
@@ -86,7 +85,7 @@ class CreateStep(msgspec.Struct, Generic[AnyObjectT], frozen=True):
     on_failure: EventToRecord = warning_event("FailedCreate", "Error creating: {error}")
 
 
-class UpdateStep(msgspec.Struct, Generic[AnyObjectT], frozen=True):
+class UpdateStep[AnyObjectT: AnyObject](msgspec.Struct, frozen=True):
     """A planned API write that updates an object or a subresource, and retries on conflicts.
 
     `mutate` gets the stored object and returns the updated object. The stored object can be newer
@@ -132,8 +131,7 @@ class DeleteStep(msgspec.Struct, frozen=True):
     on_failure: EventToRecord = warning_event("FailedDelete", "Error deleting: {error}")
 
 
-Step: TypeAlias = CreateStep[Any] | UpdateStep[Any] | DeleteStep
-_StepT = TypeVar("_StepT", bound=Step)
+type Step = CreateStep[Any] | UpdateStep[Any] | DeleteStep
 
 
 class ReconcilePlan(msgspec.Struct):
@@ -159,7 +157,7 @@ class ReconcilePlan(msgspec.Struct):
         return {step.uid for step in self.steps if isinstance(step, DeleteStep)}
 
 
-def plan_update(
+def plan_update[AnyObjectT: AnyObject](
     obj: AnyObjectT,
     mutate: Callable[[AnyObjectT], AnyObjectT],
     subresource: str = "",
@@ -176,7 +174,9 @@ def plan_update(
     )
 
 
-def plan_status_update(obj: AnyObjectT, status: Mapping[str, object]) -> UpdateStep[AnyObjectT]:
+def plan_status_update[AnyObjectT: AnyObject](
+    obj: AnyObjectT, status: Mapping[str, object]
+) -> UpdateStep[AnyObjectT]:
     """Return an API write that replaces the `status` of an object."""
 
     def mutate(current: AnyObjectT) -> AnyObjectT:
@@ -185,7 +185,7 @@ def plan_status_update(obj: AnyObjectT, status: Mapping[str, object]) -> UpdateS
     return plan_update(obj, mutate, "status")
 
 
-def plan_status_update_unless_stale(
+def plan_status_update_unless_stale[AnyObjectT: AnyObject](
     obj: AnyObjectT, status: Mapping[str, object], precondition: Precondition | None = None
 ) -> UpdateStep[AnyObjectT]:
     """Return an API write that replaces `status` only if the `resourceVersion` is unchanged."""
@@ -198,7 +198,7 @@ def plan_status_update_unless_stale(
     return plan_update(obj, mutate, "status", precondition)
 
 
-def plan_finalizer_removal(
+def plan_finalizer_removal[AnyObjectT: AnyObject](
     obj: AnyObjectT, finalizer: str, precondition: Precondition | None = None
 ) -> UpdateStep[AnyObjectT]:
     """Return an API write that removes a finalizer from an object."""
@@ -222,12 +222,12 @@ def plan_delete(
     return DeleteStep(kind, *key_of(obj), uid, after=after, grace_period_s=grace_period_s)
 
 
-def attach_events_to_api_write(
-    step: _StepT,
+def attach_events_to_api_write[StepT: Step](
+    step: StepT,
     *,
     on_success: EventToRecord | None = None,
     on_failure: EventToRecord | None = None,
-) -> _StepT:
+) -> StepT:
     """Return a copy of an API write with the Events to record when it succeeds or is rejected."""
     return msgspec.structs.replace(
         step, on_success=on_success or step.on_success, on_failure=on_failure or step.on_failure
@@ -442,10 +442,9 @@ async def _send_delete(registry: Registry, step: DeleteStep, field_manager: str)
         preconditions=preconditions,
         propagation_policy=step.propagation_policy,
     )
-    deleted: Object
     client = WriteOptions(is_cleanup=step.is_cleanup, is_admitted=step.is_admitted)
     deleted, _ = await registry.delete(step.kind, step.namespace, step.name, options, client)
-    return deleted
+    return cast("Object", deleted)
 
 
 async def is_object_deleted_in_storage(

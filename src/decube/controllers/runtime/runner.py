@@ -20,10 +20,9 @@ import asyncio
 from contextlib import suppress
 from functools import partial
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, override
 
 import msgspec
-from typing_extensions import override
 
 from decube.controllers.runtime.controller import (
     AnyController,

@@ -9,14 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import msgspec
-from typing_extensions import TypeVar
 
 from decube.kit.errors import Corrupt
 from decube.kube.kinds import PODS, ResourceKind
-from decube.kube.metadata import AnyObject, AnyObjectT, ObjectKey, key_of, uid_of
+from decube.kube.metadata import AnyObject, ObjectKey, key_of, uid_of
 from decube.model.timestamps import rfc3339
 from decube.objects.cache_storage import Entry, IndexFunction, IndexScope
 from decube.registry.storage.containerless_pods import is_record
@@ -34,10 +33,8 @@ if TYPE_CHECKING:
     from decube.objects.lazy_index import LazyIndex
     from decube.registry.storage.selection import PartialOwnerReference
 
-_ObjectT_co = TypeVar("_ObjectT_co", covariant=True, default=Any)
 _STORAGE_KEY: Final = attrgetter("row.key")
-_PartialT = TypeVar("_PartialT")
-PartialDecoder: TypeAlias = Callable[[Entry[IndexedObjectFields]], _PartialT]
+type PartialDecoder[PartialT] = Callable[[Entry[IndexedObjectFields]], PartialT]
 
 
 class Indexer(Protocol):
@@ -67,10 +64,10 @@ class Indexer(Protocol):
         ...
 
 
-class CachedObject(msgspec.Struct, Generic[_ObjectT_co], frozen=True, eq=False, gc=False):
+class CachedObject[ObjectT = Any](msgspec.Struct, frozen=True, eq=False, gc=False):
     """An undecoded object in a watch cache, like `PartialObjectMetadata`."""
 
-    kind: ResourceKind[_ObjectT_co]
+    kind: ResourceKind[ObjectT]
     entry: Entry[IndexedObjectFields]
 
     @property
@@ -117,20 +114,22 @@ class CachedObject(msgspec.Struct, Generic[_ObjectT_co], frozen=True, eq=False, 
         """Return whether the undecoded JSON contains `text`: a cheap filter before decoding."""
         return text in self.entry.row.value
 
-    def decode(self) -> _ObjectT_co:
+    def decode(self) -> ObjectT:
         """Decode the whole object. Reconcilers use `decode_full_object`, which tracks the cost."""
         return decode_stored_object(self.kind, self.entry.row.value, self.resource_version)
 
-    def decode_selected_fields(self, decoder: PartialDecoder[_PartialT]) -> _PartialT:
+    def decode_selected_fields[PartialT](self, decoder: PartialDecoder[PartialT]) -> PartialT:
         """Decode only some fields, with a function from `new_partial_object_decoder`."""
         return decoder(self.entry)
 
 
-def new_partial_object_decoder(partial_type: type[_PartialT]) -> PartialDecoder[_PartialT]:
+def new_partial_object_decoder[PartialT](
+    partial_type: type[PartialT],
+) -> PartialDecoder[PartialT]:
     """Return a function that decodes the fields that a type declares, and skips all others."""
     decoder = msgspec.json.Decoder(partial_type)
 
-    def decode(entry: Entry[IndexedObjectFields]) -> _PartialT:
+    def decode(entry: Entry[IndexedObjectFields]) -> PartialT:
         return decoder.decode(entry.row.value)
 
     return decode
@@ -172,7 +171,9 @@ class CacheSnapshot:
         """The reconciliation's start time in RFC 3339, for fields like `lastTransitionTime`."""
         return rfc3339(self.now)
 
-    def get(self, kind: ResourceKind[AnyObjectT], namespace: str, name: str) -> AnyObjectT | None:
+    def get[AnyObjectT: AnyObject](
+        self, kind: ResourceKind[AnyObjectT], namespace: str, name: str
+    ) -> AnyObjectT | None:
         """Return an object from the watch cache, or None if it does not exist.
 
         Raises `Corrupt` if it is unreadable, so that no controller mistakes it for deleted.
@@ -180,7 +181,7 @@ class CacheSnapshot:
         cached = self.get_undecoded(kind, namespace, name)
         return None if cached is None else self.decode_full_object(cached)
 
-    def get_undecoded(
+    def get_undecoded[AnyObjectT: AnyObject](
         self, kind: ResourceKind[AnyObjectT], namespace: str, name: str
     ) -> CachedObject[AnyObjectT] | None:
         """Return the same object as `get`, without decoding it."""
@@ -190,37 +191,39 @@ class CacheSnapshot:
         entry = indexer.get(key)
         return None if entry is None else CachedObject(kind, entry)
 
-    def list_all_objects(self, kind: ResourceKind[AnyObjectT]) -> Iterator[AnyObjectT]:
+    def list_all_objects[AnyObjectT: AnyObject](
+        self, kind: ResourceKind[AnyObjectT]
+    ) -> Iterator[AnyObjectT]:
         """Return all objects of a kind."""
         return map(self.decode_full_object, self.list_undecoded_objects(kind))
 
-    def list_owned_objects(
+    def list_owned_objects[AnyObjectT: AnyObject](
         self, kind: ResourceKind[AnyObjectT], owner: AnyObject
     ) -> list[AnyObjectT]:
         """Return the objects whose controller reference points to `owner`, sorted by name."""
         owned = self.list_owned_undecoded_objects(kind, uid_of(owner))
         return list(map(self.decode_full_object, owned))
 
-    def list_orphans(
+    def list_orphans[AnyObjectT: AnyObject](
         self, kind: ResourceKind[AnyObjectT], namespace: str, selector: Selector
     ) -> list[CachedObject[AnyObjectT]]:
         """Return the objects that match a label selector and have no controller, sorted by name."""
         return self._select_by_label_selector(kind, ("unowned", namespace), selector)
 
-    def list_by_selector(
+    def list_by_selector[AnyObjectT: AnyObject](
         self, kind: ResourceKind[AnyObjectT], namespace: str, selector: Selector
     ) -> list[AnyObjectT]:
         """Return the objects in a namespace, or "", that match a label selector, sorted by name."""
         selected = self.list_undecoded_by_selector(kind, namespace, selector)
         return list(map(self.decode_full_object, selected))
 
-    def list_undecoded_by_selector(
+    def list_undecoded_by_selector[AnyObjectT: AnyObject](
         self, kind: ResourceKind[AnyObjectT], namespace: str, selector: Selector
     ) -> list[CachedObject[AnyObjectT]]:
         """Return the same objects as `list_by_selector`, without decoding them."""
         return self._select_by_label_selector(kind, _namespace_index_scope(namespace), selector)
 
-    def _select_by_label_selector(
+    def _select_by_label_selector[AnyObjectT: AnyObject](
         self, kind: ResourceKind[AnyObjectT], scope: IndexScope, selector: Selector
     ) -> list[CachedObject[AnyObjectT]]:
         indexer = self._indexer_of(kind)
@@ -241,7 +244,7 @@ class CacheSnapshot:
             (self.decode_full_object(CachedObject(PODS, entry)) for entry in entries), key=key_of
         )
 
-    def list_undecoded_objects(
+    def list_undecoded_objects[AnyObjectT: AnyObject](
         self, kind: ResourceKind[AnyObjectT], namespace: str | None = None
     ) -> Iterator[CachedObject[AnyObjectT]]:
         """Return the objects of a kind, optionally of one namespace, without decoding them."""
@@ -249,7 +252,7 @@ class CacheSnapshot:
         entries = indexer.entries() if namespace is None else indexer.select("namespace", namespace)
         return (CachedObject(kind, entry) for entry in list(entries))
 
-    def list_by_index(
+    def list_by_index[AnyObjectT: AnyObject](
         self, kind: ResourceKind[AnyObjectT], index: str, value: str
     ) -> list[CachedObject[AnyObjectT]]:
         """Return the objects under one key of an index, without decoding them, like `ByIndex`."""
@@ -261,7 +264,7 @@ class CacheSnapshot:
         """Return an index of a namespace ("" for all). Controllers use `ObjectIndex`."""
         return self._indexer_of(kind).lazy_index(values_of, _namespace_index_scope(namespace))
 
-    def list_owned_undecoded_objects(
+    def list_owned_undecoded_objects[AnyObjectT: AnyObject](
         self, kind: ResourceKind[AnyObjectT], owner_uid: str
     ) -> list[CachedObject[AnyObjectT]]:
         """Return the objects whose controller has this uid, undecoded and sorted by name."""
@@ -270,16 +273,18 @@ class CacheSnapshot:
             CachedObject(kind, entry) for entry in entries if entry.view.is_controlled_by(owner_uid)
         ]
 
-    def decode_full_object(self, cached: CachedObject[AnyObjectT]) -> AnyObjectT:
+    def decode_full_object[AnyObjectT: AnyObject](
+        self, cached: CachedObject[AnyObjectT]
+    ) -> AnyObjectT:
         """Decode a cached object completely."""
         self.decode_count += 1
         return cached.decode()
 
-    def get_or_compute_summaries(
+    def get_or_compute_summaries[AnyObjectT: AnyObject, PartialT](
         self,
-        summary_of: Callable[[CachedObject[AnyObjectT]], _PartialT],
+        summary_of: Callable[[CachedObject[AnyObjectT]], PartialT],
         objects: Iterable[CachedObject[AnyObjectT]],
-    ) -> list[_PartialT]:
+    ) -> list[PartialT]:
         """Return `summary_of(obj)` for each object, memoized across reconciliations.
 
         Only changed objects are recomputed. So results must be immutable, and functions that

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Hashable
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from decube.objects.cache_storage import Entry
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.kube.metadata import ObjectKey
 
-Summaries: TypeAlias = dict[Hashable, dict[Entry[Any], Any]]
+type Summaries = dict[Hashable, dict[Entry[Any], Any]]
 """By the function that computed them. A cache entry stands for one version of an object."""
 
 SUMMARIES_MIN: Final = 10

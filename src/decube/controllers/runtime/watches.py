@@ -6,7 +6,7 @@ Like `Watches(kind, handler.EnqueueRequestsFromMapFunc(keys), predicate)` in con
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
@@ -22,13 +22,13 @@ if TYPE_CHECKING:
     from decube.kube.api import EndpointSlice
     from decube.kube.kinds import ResourceKind
 
-MapFunc: TypeAlias = Callable[[CachedObject, CacheSnapshot], Iterable[ObjectKey]]
+type MapFunc = Callable[[CachedObject, CacheSnapshot], Iterable[ObjectKey]]
 """Maps a changed object to the keys to reconcile.
 
 It gets the new version of the object, and also the old one if the object was deleted or its labels,
 owners or node changed.
 """
-Predicate: TypeAlias = Callable[[CachedObject | None, CachedObject | None], bool]
+type Predicate = Callable[[CachedObject | None, CachedObject | None], bool]
 """Filters changes by the old and new object. Old is None for a creation, new for a deletion."""
 
 

@@ -10,9 +10,7 @@ from __future__ import annotations
 from collections import Counter
 from functools import partial
 from itertools import chain, islice
-from typing import TYPE_CHECKING
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from decube.controllers.runtime.controller import Controller
 from decube.controllers.runtime.plan import (
@@ -55,6 +53,7 @@ from decube.controllers.workloads.counts import (
 from decube.controllers.workloads.history import ControllerRevisionHistory
 from decube.controllers.workloads.pod_summaries import PodSummary, summarize_pod
 from decube.controllers.workloads.pods import BURST_REPLICAS
+from decube.controllers.workloads.rejected_pods import seconds_until_replacement
 from decube.kube.api import PersistentVolumeClaim, StatefulSet, StatefulSetStatus
 from decube.kube.kinds import CONTROLLER_REVISIONS, PERSISTENT_VOLUME_CLAIMS, PODS, STATEFUL_SETS
 from decube.kube.metadata import (
@@ -125,10 +124,10 @@ class StatefulSetController(Controller[StatefulSet]):
         status = rollout.calculate_status()
         if status != stateful_set.get("status"):
             steps.append(plan_status_update(stateful_set, status))
-        delays_s = filter(None, rollout.seconds_until_available.values())
+        delays_s = [*rollout.seconds_until_available.values(), *rollout.replacement_delays_s]
         return ReconcilePlan(
             steps,
-            shortest_requeue_delay_s(delays_s),
+            shortest_requeue_delay_s(filter(None, delays_s)),
             rollout.events,
             is_irreversible=history.has_new_collision or rollout.changes_claim_owners,
         )
@@ -149,6 +148,7 @@ class _StatefulSetRolloutPlanner:
         self._is_ordered = self._spec["podManagementPolicy"] != "Parallel"
         self._ordinals = desired_ordinals(stateful_set)
         self.events: list[EventToRecord] = []
+        self.replacement_delays_s: list[float] = []
         self.changes_claim_owners = False
         """If a new owner is already gone, the garbage collector deletes the claim."""
         self._claim_updates_by_pod: dict[str, list[UpdateStep[PersistentVolumeClaim]]] = {}
@@ -190,7 +190,10 @@ class _StatefulSetRolloutPlanner:
             if pod is None:
                 steps += self._plan_pod_and_claim_creates(ordinal)
             elif pod.is_terminal and not pod.is_terminating:
-                steps.append(self._plan_pod_delete(pod))
+                if delay_s := seconds_until_replacement(pod, self._snapshot.now):
+                    self.replacement_delays_s.append(delay_s)
+                else:
+                    steps.append(self._plan_pod_delete(pod))
             elif pod.phase == "Pending":
                 steps += self._plan_missing_claim_creates(ordinal)
             if len(steps) >= BURST_REPLICAS or (

@@ -10,9 +10,7 @@ from __future__ import annotations
 
 from datetime import datetime
 from itertools import filterfalse
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from decube.controllers.runtime.controller import Controller
 from decube.controllers.runtime.plan import (

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from decube.controllers.runtime.controller import Controller
 from decube.controllers.runtime.plan import CreateStep, ReconcilePlan, Step, warning_event

@@ -7,9 +7,7 @@ on an explicit request. `kube/local_volumes.py` has the protocol between the two
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from decube.controllers.runtime.controller import Controller
 from decube.controllers.runtime.plan import (
@@ -46,6 +44,8 @@ from decube.kube.metadata import (
     with_finalizer,
     with_metadata,
 )
+from decube.kube.volume_kinds import VolumeKind, kind_for_claim, stated_kind, with_kind
+from decube.kube.volume_snapshots.objects import data_source_of
 from decube.kube.volumes import (
     IS_DEFAULT_STORAGE_CLASS,
     LOCAL_PROVISIONER,
@@ -107,7 +107,9 @@ class LocalProvisionerController(Controller[PersistentVolumeClaim]):
         storage_class = snapshot.get(STORAGE_CLASSES, "", storage_class_of(claim))
         if storage_class is None or not claim_awaits_provisioner(claim, LOCAL_PROVISIONER):
             return ReconcilePlan()  # `ClaimBindingController` reports a missing class.
-        if reason := _unsupported_claim_reason(claim, storage_class):
+        if data_source_of(claim):
+            return ReconcilePlan()  # `CloneProvisionerController` has it.
+        if reason := unsupported_claim_reason(claim, storage_class):
             return ReconcilePlan(events=[warning_event("ProvisioningFailed", reason)])
         if not (node_name := annotations_of(claim).get(SELECTED_NODE)):
             return ReconcilePlan()
@@ -118,23 +120,25 @@ class LocalProvisionerController(Controller[PersistentVolumeClaim]):
         volume["metadata"] = new_local_volume_metadata(
             node_name, name, VolumeDirectoryState.PENDING
         )
+        volume = with_kind(volume, kind_for_claim(claim, storage_class))
         return ReconcilePlan([CreateStep(PERSISTENT_VOLUMES, volume)])
 
 
-def _unsupported_claim_reason(claim: PersistentVolumeClaim, storage_class: StorageClass) -> str:
-    """Return why an empty directory on the selected node cannot satisfy a claim, or ""."""
+def unsupported_claim_reason(claim: PersistentVolumeClaim, storage_class: StorageClass) -> str:
+    """Return why no local volume can satisfy a claim, or ""."""
     if not is_wait_for_first_consumer(storage_class) and SELECTED_NODE not in annotations_of(claim):
         return f"{LOCAL_PROVISIONER} needs a class with volumeBindingMode: WaitForFirstConsumer"
+    if (kind := stated_kind(claim, storage_class)) and kind not in VolumeKind:
+        return f"{LOCAL_PROVISIONER} has no volumes of the kind {kind}: use {', '.join(VolumeKind)}"
     spec = claim["spec"]
     unsupported = {
-        "dataSource": spec.get("dataSource"),
-        "dataSourceRef": spec.get("dataSourceRef"),
+        "this dataSourceRef": spec.get("dataSourceRef") and not data_source_of(claim),
         "selector": any(spec.get("selector", {}).values()),
         "volumeAttributesClassName": spec.get("volumeAttributesClassName"),
         "volumeMode: Block": spec["volumeMode"] == "Block",
     }
     field = next((field for field, is_set in unsupported.items() if is_set), "")
-    return field and f"{LOCAL_PROVISIONER} creates empty directories, and does not support {field}"
+    return field and f"{LOCAL_PROVISIONER} does not support {field}"
 
 
 class LocalVolumeCleanupController(Controller[PersistentVolume]):

@@ -7,9 +7,8 @@ permits the agent to delete the files.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from functools import partial
+from typing import TYPE_CHECKING, Final, override
 
 from decube.controllers.runtime.controller import Controller
 from decube.controllers.runtime.plan import (
@@ -28,10 +27,16 @@ from decube.controllers.volumes.references import (
     scheduled_pods_using_claim,
 )
 from decube.kube.api import PersistentVolume, PersistentVolumeClaim, Pod
-from decube.kube.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
-from decube.kube.local_volumes import DELETED_CLAIM, is_local_path_volume
+from decube.kube.deleted_volumes.deletions import new_claim_deletion
+from decube.kube.kinds import (
+    NAMESPACES,
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    PODS,
+    RESOURCE_QUOTAS,
+)
 from decube.kube.metadata import (
-    AnyObjectT,
+    AnyObject,
     ObjectKey,
     has_finalizer,
     is_terminating,
@@ -39,11 +44,10 @@ from decube.kube.metadata import (
     name_of,
     namespace_of,
     uid_of,
-    with_annotations,
     with_finalizer,
 )
-from decube.kube.volumes import is_volume_bound_to_claim
 from decube.registry.admission.plugins.storage import CLAIM_FINALIZER, VOLUME_FINALIZER
+from decube.registry.claim_deletions import with_claim_deletion
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -72,13 +76,14 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
     name = "persistentvolumeclaim-protection-controller"
     kind = PERSISTENT_VOLUME_CLAIMS
     watches = (Watch(PODS, _map_pod_to_claims, _may_pod_event_affect_pvc_use),)
+    reads = (NAMESPACES, RESOURCE_QUOTAS)
     runs_on_full_store = True
 
     @override
     def plan(self, claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> ReconcilePlan:
         if not is_terminating(claim) or not has_finalizer(claim, CLAIM_FINALIZER):
             return _plan_finalizer_restoration(claim, CLAIM_FINALIZER)
-        steps = _plan_recording_pvc_deletion_on_local_pv(claim)
+        steps = _plan_recording_pvc_deletion_on_local_pv(claim, snapshot)
         if _is_claim_in_use(claim, snapshot):
             return ReconcilePlan(steps)
         for namespace, pod_name in snapshot.unreadable_object_keys(PODS):
@@ -91,7 +96,9 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
         return ReconcilePlan(steps, is_irreversible=True)
 
 
-def _plan_finalizer_restoration(obj: AnyObjectT, finalizer: str) -> ReconcilePlan:
+def _plan_finalizer_restoration[AnyObjectT: AnyObject](
+    obj: AnyObjectT, finalizer: str
+) -> ReconcilePlan:
     def mutate(current: AnyObjectT) -> AnyObjectT:
         return current if is_terminating(current) else with_finalizer(current, finalizer)
 
@@ -111,16 +118,19 @@ def _is_claim_in_use(claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> b
     return False
 
 
-def _plan_recording_pvc_deletion_on_local_pv(claim: PersistentVolumeClaim) -> list[Step]:
-    """Plan recording a deleted PVC's uid on its local PV, which permits deleting the PV's files."""
-
-    def mutate(volume: PersistentVolume) -> PersistentVolume:
-        if is_local_path_volume(volume) and is_volume_bound_to_claim(volume, claim):
-            return with_annotations(volume, {DELETED_CLAIM: uid_of(claim)})
-        return volume
-
-    volume_name = claim.get("spec", {}).get("volumeName")
-    return [UpdateStep(PERSISTENT_VOLUMES, "", volume_name, mutate)] if volume_name else []
+def _plan_recording_pvc_deletion_on_local_pv(
+    claim: PersistentVolumeClaim, snapshot: CacheSnapshot
+) -> list[Step]:
+    """Plan recording a PVC's deletion on its local PV, which permits deleting the PV's files."""
+    if not (volume_name := claim.get("spec", {}).get("volumeName")):
+        return []
+    namespace = snapshot.get(NAMESPACES, "", namespace_of(claim))
+    quotas = snapshot.list_undecoded_objects(RESOURCE_QUOTAS, namespace_of(claim))
+    deletion = new_claim_deletion(
+        claim, uid_of(namespace) if namespace else "", (quota.decode() for quota in quotas)
+    )
+    mutate = partial(with_claim_deletion, deletion=deletion)
+    return [UpdateStep(PERSISTENT_VOLUMES, "", volume_name, mutate)]
 
 
 class VolumeProtectionController(Controller[PersistentVolume]):

@@ -15,7 +15,6 @@ from decube.kube.api import DaemonSet, Deployment, Job, Pod, ReplicaSet, Statefu
 from decube.kube.kinds import PODS, ResourceKind, built_in_kind
 from decube.kube.metadata import (
     AnyObject,
-    AnyObjectT,
     ObjectKey,
     controller_of,
     is_terminating,
@@ -57,7 +56,7 @@ def watch_orphans_for_adoption(
     return Watch(kind, owners_selecting_orphan)
 
 
-def plan_adoption_and_release(
+def plan_adoption_and_release[AnyObjectT: AnyObject](
     owner: DaemonSet | Deployment | Job | ReplicaSet | StatefulSet,
     kind: ResourceKind[AnyObjectT],
     snapshot: CacheSnapshot,
@@ -95,7 +94,7 @@ def plan_adoption_and_release(
     return claimed, steps
 
 
-def _plan_orphan_adoption(
+def _plan_orphan_adoption[AnyObjectT: AnyObject](
     orphan: AnyObjectT, owner: AnyObject, selector: Selector, finalizer: str
 ) -> Step:
     def mutate(current: AnyObjectT) -> AnyObjectT:
@@ -117,7 +116,9 @@ def _plan_orphan_adoption(
     return plan_update(orphan, mutate, precondition=can_adopt)
 
 
-def _plan_controller_reference_removal(obj: AnyObjectT, owner: AnyObject, finalizer: str) -> Step:
+def _plan_controller_reference_removal[AnyObjectT: AnyObject](
+    obj: AnyObjectT, owner: AnyObject, finalizer: str
+) -> Step:
     return plan_update(
         obj,
         lambda current: without_finalizer(

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TypeVar, cast
-
-_StatusT = TypeVar("_StatusT", bound=Mapping[str, object])
+from typing import cast
 
 
 def resolve_int_or_percent(value: int | str | None, total: int, *, round_up: bool) -> int:
@@ -26,6 +24,8 @@ def parse_non_negative_int(string: str | None) -> int | None:
     return int(string) if string and string.isascii() and string.isdecimal() else None
 
 
-def omit_empty_fields(fields: _StatusT) -> _StatusT:
+def omit_empty_fields[StatusT: Mapping[str, object]](
+    fields: StatusT,
+) -> StatusT:
     """Drop zero and empty values like Go's `omitempty`, so that a status equals its stored form."""
-    return cast(_StatusT, {name: value for name, value in fields.items() if value})
+    return cast(StatusT, {name: value for name, value in fields.items() if value})

@@ -64,6 +64,7 @@ class _PartialContainerStatus(TypedDict, total=False):
 
 class _PartialPodStatus(TypedDict, total=False):
     phase: object
+    message: object
     podIP: object
     podIPs: object
     conditions: list[_PartialPodCondition] | None

@@ -10,11 +10,15 @@ import msgspec
 
 from decube.controllers.workloads.history import controller_revision_hash_label
 from decube.controllers.workloads.partial_pods import decode_partial_pod
+from decube.kube.conditions import find_condition
+from decube.kube.docker.pods import is_completed
 from decube.kube.metadata import annotations_of, is_terminating, name_of, namespace_of, uid_of
+from decube.kube.placement.pods import is_surge
 from decube.kube.pods import (
     DELETION_COST_ANNOTATION,
     is_active,
     is_ready,
+    is_rejected,
     is_terminal,
     phase_of,
     pinned_node_name,
@@ -26,6 +30,7 @@ if TYPE_CHECKING:
     from decube.kube.api import Pod
 
 _PHASE_RANKS: Final = {"Unknown": 1, "Running": 2}
+_LONG_AGO: Final = "1970-01-01T00:00:00Z"
 
 
 class PodSummary(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -39,15 +44,19 @@ class PodSummary(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     node_name: str
     target_node_name: str
     """The node to which the pod is bound, or to which a DaemonSet has pinned it."""
+    is_unschedulable: bool
     phase: str
     is_active: bool
     is_terminal: bool
+    is_rejected: bool
     is_terminating: bool
+    is_completed: bool
     is_ready: bool
     ready_transition_time: str
     restart_count: int
     """That of the container with the most restarts."""
     deletion_cost: int
+    is_surge: bool = False
 
     @classmethod
     def from_pod(cls, pod: Pod) -> PodSummary:
@@ -61,14 +70,18 @@ class PodSummary(msgspec.Struct, frozen=True, kw_only=True, gc=False):
             revision_hash=controller_revision_hash_label(pod),
             node_name=node_name,
             target_node_name=node_name or pinned_node_name(pod),
+            is_unschedulable=not node_name and _is_unschedulable(pod),
             phase=phase_of(pod),
             is_active=is_active(pod),
             is_terminal=is_terminal(pod),
+            is_rejected=is_rejected(pod),
             is_terminating=is_terminating(pod),
+            is_completed=is_completed(pod),
             is_ready=is_ready(pod),
             ready_transition_time=ready_condition(pod).get("lastTransitionTime") or "",
             restart_count=_max_restart_count(pod),
             deletion_cost=_deletion_cost(pod),
+            is_surge=is_surge(pod),
         )
 
     @property
@@ -79,6 +92,16 @@ class PodSummary(msgspec.Struct, frozen=True, kw_only=True, gc=False):
             "kind": "Pod",
             "metadata": {"namespace": self.namespace, "name": self.name, "uid": self.uid},
         }
+
+    def as_available_replica(self) -> PodSummary:
+        """Return a completed pod as its ReplicaSet counts it, so that its task is not repeated."""
+        return msgspec.structs.replace(
+            self,
+            is_active=True,
+            is_terminal=False,
+            is_ready=True,
+            ready_transition_time=_LONG_AGO,
+        )
 
     def seconds_until_available(self, min_ready_s: int, now: datetime) -> float | None:
         """Return the seconds until the pod has been ready for `minReadySeconds`.
@@ -124,6 +147,11 @@ def sort_for_scale_down(
         )
 
     return sorted(pods, key=deletion_priority, reverse=True)
+
+
+def _is_unschedulable(pod: Pod) -> bool:
+    conditions = pod.get("status", {}).get("conditions")
+    return find_condition(conditions, "PodScheduled").get("status") == "False"
 
 
 def _deletion_cost(pod: Pod) -> int:

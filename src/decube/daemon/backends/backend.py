@@ -13,6 +13,7 @@ from decube.daemon.backends.store_location import record_store_location, reject_
 from decube.daemon.backends.stores import open_embedded, open_remote
 from decube.kit.errors import Invalid
 from decube.kit.imports import import_structlog
+from decube.kit.presence import path_exists
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -26,8 +27,8 @@ if TYPE_CHECKING:
     from decube.daemon.listeners import Listeners
     from decube.daemon.maintenance.tasks.store_alarms import StoreErrors
     from decube.daemon.metrics import Statistics
-    from decube.daemon.node_state import NodeState
     from decube.etcd_clusters.pki.certificates import MemberTls
+    from decube.server_state import NodeState
     from decube.serving.part import Task
     from decube.snapshots.dependencies import Restore
     from decube.store.embedded import EmbeddedStore
@@ -171,7 +172,7 @@ async def _renew_server_secrets(store: EmbeddedStore, data_directory: Path) -> S
     from decube.access.server_secrets import ServerSecrets  # noqa: PLC0415 - not on other backends
     from decube.access.state import KEPT_FILE  # noqa: PLC0415
 
-    if (data_directory / KEPT_FILE).exists():
+    if path_exists(data_directory / KEPT_FILE):
         from decube.access.restores import finish_restore  # noqa: PLC0415 - rarely needed
 
         await finish_restore(store, data_directory)

@@ -21,7 +21,7 @@ from decube.daemon.backends.cluster_options import (
 from decube.daemon.backends.cluster_store import ClusterStore
 from decube.daemon.backends.local_member import LocalMember, find_local_member
 from decube.daemon.backends.stores import has_log_segments
-from decube.daemon.cluster_metrics import ClusterMetrics
+from decube.etcd_clusters.cluster_metrics import ClusterMetrics
 from decube.etcd_clusters.manager import Manager, ManagerDependencies
 from decube.etcd_clusters.pki.certificates import files_of
 from decube.kit import logging
@@ -38,9 +38,10 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.config.settings import Settings
-    from decube.daemon.node_state import NodeState
     from decube.etcd_clusters.etcd_api.gateway import ClientTls
     from decube.etcd_clusters.options import ManagerOptions
+    from decube.keyring.sources import SecretSources
+    from decube.server_state import NodeState
     from decube.store.protocol import Store
 
 _log = structlog.get_logger("decube.daemon")
@@ -71,12 +72,17 @@ async def open_cluster(directory: Path, node: NodeState, resources: AsyncExitSta
     return await connect_to_cluster(node, manager, plan, resources)
 
 
-def plan_member(settings: Settings, local: LocalMember, directory: Path) -> MemberPlan:
-    """Write the cluster's CA, and return the plan. Blocks for the disk. Raises `Invalid`."""
+def plan_member(
+    settings: Settings, local: LocalMember, directory: Path, secrets: SecretSources | None = None
+) -> MemberPlan:
+    """Write the cluster's CA, and return the plan. Blocks for the disk. Raises `Invalid`.
+
+    `secrets` has the cluster secret, if `settings` have the peer secret in its place.
+    """
     derived = derive_certificates(settings, local, directory)
     tls = client_tls(settings, derived)
     options = manager_options(settings, local, directory, derived)
-    return MemberPlan(options, manager_dependencies(settings, local, directory, tls), tls)
+    return MemberPlan(options, manager_dependencies(settings, local, directory, tls, secrets), tls)
 
 
 async def start_manager(settings: Settings, plan: MemberPlan, resources: AsyncExitStack) -> Manager:
@@ -214,5 +220,5 @@ class ClusterHealth:
         try:
             async with asyncio.timeout(_READ_TIMEOUT_S):
                 return "NOSPACE" if (await self._store.status()).is_full else ""
-        except (TimeoutError, DecubeError):
+        except TimeoutError, DecubeError:
             return self._alarm

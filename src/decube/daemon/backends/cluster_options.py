@@ -11,6 +11,8 @@ import structlog
 from decube.config.cluster_paths import CLUSTER_DIRECTORY, SERVER_MANAGER_DIRECTORY
 from decube.config.clusters import gossip_address, member_listen_address, uses_derived_certificates
 from decube.config.listeners import ListenerName, listener_tls_settings
+from decube.config.secret_file import CONFIRM_HINT
+from decube.daemon.backends.cluster_backups import BACKUPS, ClusterBackups
 from decube.etcd_clusters.backups.locations import open_backups
 from decube.etcd_clusters.backups.settings import BackupSettings
 from decube.etcd_clusters.discovery.discovery import open_discovery
@@ -28,8 +30,7 @@ from decube.etcd_clusters.pki.certificates import (
     trusts_secret,
 )
 from decube.etcd_clusters.process.options import MemberOptions, TlsFiles, Tuning
-from decube.keyring.secret_file import CONFIRM_HINT
-from decube.keyring.sources import configured_secrets
+from decube.keyring.sources import SecretSources, configured_secrets
 from decube.kit.durations import Duration
 from decube.kit.errors import Invalid
 from decube.kit.net.addresses import Address, strip_port
@@ -39,8 +40,6 @@ if TYPE_CHECKING:
     from decube.config.settings import Settings
     from decube.daemon.backends.local_member import LocalMember
 
-# Below the location of the snapshots, which are of DeCube's objects in any store.
-BACKUPS: Final = "etcd"
 CERTIFICATES_DIRECTORY: Final = f"{CLUSTER_DIRECTORY}/certificates"
 _LOCAL: Final = ("localhost", "127.0.0.1")
 _log = structlog.get_logger("decube.daemon")
@@ -144,7 +143,11 @@ def manager_options(
 
 
 def manager_dependencies(
-    settings: Settings, local: LocalMember, data_directory: Path, tls: ClientTls | None
+    settings: Settings,
+    local: LocalMember,
+    data_directory: Path,
+    tls: ClientTls | None,
+    secrets: SecretSources | None = None,
 ) -> ManagerDependencies:
     """Return the dependencies of the etcd member's manager. Raises `Invalid` for bad secrets."""
     gossip = [gossip_address(peer) for peer in settings.node.peer_addresses]
@@ -153,6 +156,7 @@ def manager_dependencies(
         interval=snapshots.interval if snapshots.enabled else Duration(0),
         location=snapshots.location,
         retention_count=snapshots.retention_count,
+        retention_periods=snapshots.retention_periods,
         compression=snapshots.compression,
         recipients=snapshots.encryption.recipients,
         identity_file=snapshots.encryption.identity_file,
@@ -177,6 +181,11 @@ def manager_dependencies(
             data_directory / SERVER_MANAGER_DIRECTORY,
             None,
             parent=BACKUPS if snapshots.location else "",
+            server=ClusterBackups(
+                settings,
+                secrets or SecretSources(settings, data_directory),
+                data_directory / SERVER_MANAGER_DIRECTORY,
+            ),
         ),
         backup_settings=backups,
     )

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.etcd_clusters.etcd_api.shared_keys import LEADER_TRANSFER
 from decube.kit.clock import Clock, SystemClock
-from decube.kit.errors import DecubeError
+from decube.kit.errors import DecubeError, Exhausted
 from decube.store.remote import RemoteStore
 from decube.store.types import KeyRange, WatchRequest
 
@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 # Raft abandons a transfer after its election timeout, by default also one second.
 HOLD_S_MAX: Final = 1.0
 _RETRY_S: Final = 1.0
+_WITHDRAWAL_DELAYS_S: Final = (1.0, 2.0, 4.0)
 _FAIL_BACK_INTERVAL_S: Final = 1.0
 """Well below the lifetime of a virtual address, whose renewals would hang on a vanished member."""
 _PROBE_TIMEOUT_S: Final = 2.0
@@ -78,8 +79,15 @@ class ClusterStore(RemoteStore):
         return await super().range(request)
 
     async def txn(self, request: Txn) -> TxnResult:
-        """Evaluate a transaction; see `Store.txn`."""
+        """Evaluate a transaction; see `Store.txn`.
+
+        The managers defragment a full etcd within seconds, which makes room to withdraw access.
+        """
         await self._may_send.wait()
+        for delay_s in _WITHDRAWAL_DELAYS_S if request.withdraws_access else ():
+            with suppress(Exhausted):
+                return await super().txn(request)
+            await self._clock.sleep(delay_s)
         return await super().txn(request)
 
     async def lease_grant(self, ttl_s: int, lease_id: LeaseId | None = None) -> LeaseGrant:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from decube.config.listeners import listener_tls_settings
+from decube.config.store_addresses import postgres_url
 from decube.kit.errors import Unavailable
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.net.addresses import parse_address
@@ -24,8 +25,8 @@ if TYPE_CHECKING:
 
     from decube.config.settings import Settings
     from decube.daemon.listeners import Listeners
-    from decube.daemon.node_state import NodeState
     from decube.etcd_clusters.pki.certificates import MemberTls
+    from decube.server_state import NodeState
     from decube.store.embedded import EtcdListenerOptions
 
 # Longer than the cluster needs for a new leader of a region.
@@ -97,7 +98,7 @@ async def _open_etcd_port(
         listener = replace(listener, tls=tls)
     config = settings.store
     options = FrontEndOptions(
-        postgres_url=config.url if config.uses_postgres else None,
+        postgres_url=postgres_url(settings) if config.uses_postgres else None,
         postgres_position=postgres_position,
         endpoints=config.endpoints,
         ca_file=_optional_path(config.ca_file),

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.clock import SystemClock
-from decube.kit.errors import DecubeError
+from decube.kit.errors import Corrupt, DecubeError
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.files import replace_file
 from decube.store.types import Delete, KeyRange, RangeRequest, Txn, has_revision
@@ -48,10 +48,17 @@ class Position(msgspec.Struct, frozen=True):
 
 
 def read_position(directory: Path) -> Position:
-    """Return the position in a data directory, or that of an unused store."""
-    with suppress(OSError, msgspec.DecodeError):
-        return msgspec.json.decode((directory / POSITION_FILE).read_bytes(), type=Position)
-    return Position()
+    """Return the position in a data directory, or that of an unused store. Raises `Corrupt`."""
+    file = directory / POSITION_FILE
+    try:
+        return msgspec.json.decode(file.read_bytes(), type=Position)
+    except FileNotFoundError:
+        return Position()
+    except (OSError, ValueError) as error:
+        raise Corrupt(
+            f"cannot read {file}, by which this server notices an older or empty database: {error}",
+            hint="check that store.url names the right database, then delete the file",
+        ) from error
 
 
 async def wait_for_writer(store: Store) -> bool:
@@ -68,7 +75,7 @@ async def _reaches_writer(store: Store) -> bool:
     try:
         async with asyncio.timeout(_RESPONSE_S_MAX):
             await store.txn(_EMPTY_WRITE)
-    except (TimeoutError, DecubeError):
+    except TimeoutError, DecubeError:
         return False
     return True
 
@@ -131,7 +138,7 @@ class PostgresMonitor:
         try:
             async with asyncio.timeout(_RESPONSE_S_MAX):
                 status = await self._store.status()
-        except (TimeoutError, DecubeError):
+        except TimeoutError, DecubeError:
             self._failure = "PostgreSQL cannot be used: the log of this server has the cause"
             return
         self._failure, self._is_full = "", status.is_full

@@ -17,6 +17,7 @@ from decube.daemon.data_directory import directory_failure
 from decube.installation.layout import STORE_LOCATION_FILE
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.files import replace_file
+from decube.kit.presence import path_exists
 
 
 def reject_missing_store(settings: Settings, data_directory: Path) -> None:
@@ -32,7 +33,7 @@ def reject_missing_store(settings: Settings, data_directory: Path) -> None:
                 f"there is no store in {log}, but one in {default_log}",
                 f"or move that log there, and the other files of {default_store} to {store}",
             )
-        if not file.exists():
+        if not path_exists(file):
             return
         previous = Path(os.fsdecode(file.read_bytes()).removesuffix("\n"))
         if not has_log_segments(log):

@@ -18,6 +18,7 @@ from decube.daemon.data_directory import (
 )
 from decube.kit.errors import DecubeError, Denied, Exhausted, NotFound, Unavailable, Unimplemented
 from decube.kit.exit_codes import ExitCode, StartFailure
+from decube.kit.presence import directory_exists
 
 if TYPE_CHECKING:
     from decube.store.embedded import EmbeddedOptions, EmbeddedStore
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 
 def has_log_segments(directory: Path) -> bool:
     """Return whether a directory exists and has a write-ahead log. Raises `OSError`."""
-    return directory.is_dir() and any(
+    return directory_exists(directory) and any(
         file.suffix == ".log" and file.stem.isdigit() for file in directory.iterdir()
     )
 

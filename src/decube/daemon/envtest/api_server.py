@@ -36,7 +36,8 @@ from decube.serving.certificate import ServerCertificate
 from decube.serving.part import Task
 from decube.serving.rest.streams import Drain
 from decube.serving.rest.transport.listener import HttpListener, ListenerOptions
-from decube.store.types import KeyRange, Put, RangeRequest, Txn, is_absent
+from decube.store.row_format import RAW
+from decube.store.table import Table
 
 if TYPE_CHECKING:
     import socket
@@ -108,9 +109,8 @@ async def serve_api(
 
 async def _ensure_secret(store: Store) -> str:
     """Return the cluster's secret. It is in the store, so that it lasts as long as the objects."""
-    secret = Put(_SECRET_KEY, RandomIds().token().encode())
-    await store.txn(Txn(compares=(is_absent(_SECRET_KEY),), success=(secret,)))
-    return (await store.range(RangeRequest(range=KeyRange(_SECRET_KEY)))).kvs[0].value.decode()
+    row, new = Table(_SECRET_KEY, RAW, "envtest").row(), RandomIds().token().encode()
+    return (await row.update(store, lambda stored: stored or new, default=b"")).decode()
 
 
 async def _ensure_networks(store: Store, service_range: str) -> ClusterNetworks:

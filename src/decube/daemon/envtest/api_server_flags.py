@@ -14,7 +14,7 @@ from decube.registry.admission.plugin_names import AdmissionPluginName, Disabled
 if TYPE_CHECKING:
     from decube.daemon.envtest.flags import Flags
 
-_OPTIONAL_PLUGINS: Final[DisabledPlugins] = frozenset(get_args(AdmissionPluginName))
+_OPTIONAL_PLUGINS: Final[DisabledPlugins] = frozenset(get_args(AdmissionPluginName.__value__))
 _ENABLED_PLUGINS: Final[set[str]] = {
     *_OPTIONAL_PLUGINS,
     "CertificateApproval",

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import csv
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from decube.access.authorization.rules import EVERYTHING
 from decube.access.control import AlwaysOnGuard
 from decube.access.users import User, groups_of_user
 from decube.kit.errors import Invalid, Unauthenticated, system_reason
 from decube.kit.http.messages import bearer_token
+from decube.kit.text import decode
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Sequence
@@ -60,7 +59,7 @@ class FlagGuard(AlwaysOnGuard):
 def _read_token_file(file: Path) -> dict[str, User]:
     """Read lines of `token,user,uid,"group,group"`, like `tokenfile.NewCSV`."""
     try:
-        rows = list(csv.reader(file.read_text(errors="replace").splitlines()))
+        rows = list(csv.reader(decode(file.read_bytes(), errors="replace").splitlines()))
     except OSError as error:
         raise Invalid(f"--token-auth-file: cannot read {file}: {system_reason(error)}") from error
     except csv.Error as error:

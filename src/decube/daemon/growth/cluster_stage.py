@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.daemon.growth.registry import ServerRegistry
-    from decube.daemon.node_state import NodeState
     from decube.etcd_clusters.manager import Manager
+    from decube.server_state import NodeState
     from decube.store.remote import RemoteStore
 
 _POLL_S: Final = 2.0

@@ -37,16 +37,24 @@ from decube.etcd_clusters.process.log_forwarder import LogForwarder
 from decube.installation.server_list import EMBEDDED_DIRECTORY
 from decube.keyring.service import KEPT_FILE as KEPT_KEYRING_FILE
 from decube.kit.clock import SystemClock
-from decube.kit.errors import DecubeError, Exhausted, Invalid, Unavailable, system_reason
+from decube.kit.errors import (
+    DecubeError,
+    Exhausted,
+    Invalid,
+    Unavailable,
+    system_reason,
+)
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.files import sync_directory
 from decube.kit.grpc.status import RpcError
 from decube.kit.grpc.transport import Call, ConnectOptions, Transport
 from decube.kit.net.addresses import parse_address
-from decube.model.recovery import TIMELINE_KEY, read_timeline
+from decube.kit.presence import directory_exists, path_exists
 from decube.model.reserved_keys import SECRET_HEADER, SECRETS_BY_STRENGTH
 from decube.store.embedded import EtcdListenerOptions
-from decube.store.types import KeyRange, Put, RangeRequest, Txn
+from decube.store.table import RowDamaged, commit
+from decube.store.timeline import TIMELINE
+from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -81,7 +89,7 @@ async def prepare_conversion(plan: MemberPlan, directory: Path) -> tuple[EtcdBin
     Repeatable. Raises `DecubeError` if a conversion cannot work now.
     """
     for name in (PENDING_FILE, KEPT_ACCESS_FILE, KEPT_KEYRING_FILE):
-        if await asyncio.to_thread((directory / name).exists):
+        if await asyncio.to_thread(path_exists, directory / name):
             raise Unavailable("a snapshot is being restored")
     binary = (await EtcdBinaries.find(plan.options.binary, plan.options.binaries)).current
     if problem := etcd_problem(str(binary.version)):
@@ -150,10 +158,10 @@ async def _create_member_data(settings: Settings, registry: ServerRegistry, dire
 
 async def _forget_cluster_id(store: EmbeddedStore) -> None:
     """Remove the id of an etcd that the data once came from: a new id would mean a rollback."""
-    for row in (await store.range(RangeRequest(range=KeyRange(TIMELINE_KEY)))).kvs:
-        if (timeline := read_timeline(row.value)).cluster_id:
-            value = msgspec.json.encode(msgspec.structs.replace(timeline, cluster_id=0))
-            await store.txn(Txn(success=(Put(TIMELINE_KEY, value),)), beyond_quota=True)
+    with suppress(RowDamaged):  # The first server on etcd replaces it.
+        if (stored := await TIMELINE.read(store)) and stored.value.cluster_id:
+            write = TIMELINE.updating(stored, msgspec.structs.replace(stored.value, cluster_id=0))
+            await commit(store, write._replace(beyond_quota=True))
 
 
 async def _export_snapshot(store: EmbeddedStore, file: Path) -> None:
@@ -198,7 +206,7 @@ async def _wait_for_trial(process: EtcdProcess, plan: MemberPlan, work: Path) ->
 
 def _sync_directories(work: Path) -> None:
     for path in (*work.rglob("*"), work, work.parent, work.parent.parent):
-        if path.is_dir():
+        if directory_exists(path):
             sync_directory(path)
 
 
@@ -216,7 +224,7 @@ def finish_conversion(directory: Path) -> None:
     Raises `OSError`, and `StartFailure` for embedded data that appeared later, as by a restore.
     """
     work = directory / _WORK_DIRECTORY
-    if (directory / EMBEDDED_DIRECTORY).exists() and not work.exists():
+    if path_exists(directory / EMBEDDED_DIRECTORY) and not path_exists(work):
         raise StartFailure(
             f"{directory / EMBEDDED_DIRECTORY} has an embedded store, but this server uses etcd",
             ExitCode.DATA_DIRECTORY_IN_USE,
@@ -227,7 +235,7 @@ def finish_conversion(directory: Path) -> None:
         (directory / EMBEDDED_DIRECTORY, directory / _OLD_DIRECTORY),
     )
     for source, target in moves:
-        if source.exists():
+        if path_exists(source):
             source.rename(target)
             sync_directory(target.parent)
     shutil.rmtree(work, ignore_errors=True)

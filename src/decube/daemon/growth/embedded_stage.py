@@ -34,8 +34,8 @@ if TYPE_CHECKING:
     from decube.daemon.backends.backend import Backend
     from decube.daemon.backends.cluster import MemberPlan
     from decube.daemon.growth.registry import ServerRegistry
-    from decube.daemon.node_state import NodeState
     from decube.model.joining import Server
+    from decube.server_state import NodeState
 
 _POLL_S: Final = 0.5
 # Each attempt interrupts the server, so a failure that persists must not repeat often.
@@ -43,7 +43,7 @@ _RETRY_DELAYS_S: Final = (0.0, 10.0, 60.0, 600.0)
 _READS_OF_CLUSTERS: Final = ("/history", "/snapshots")
 _CHANGES_OF_CLUSTERS: Final = (
     *("/pause", "/resume", "/switchover", "/replace"),
-    *("/resize", "/upgrade", "/restore", "/snapshots"),
+    *("/resize", "/upgrade", "/restore", "/snapshots", "/snapshots/remove"),
 )
 _SYSTEM_CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.cluster")

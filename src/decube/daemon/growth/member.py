@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from decube.config.clusters import PEER_PORT
+from decube.keyring.sources import SecretSources
 from decube.kit.net.addresses import ALL_INTERFACES, Address
 from decube.model.joining import MEMBERS_MIN, SERVERS_MAX
 
@@ -67,7 +68,8 @@ def plan_own_member(settings: Settings, state: ServerState, directory: Path) -> 
 
     settings = resolve_settings(settings, replace(state, backend="cluster"))
     local = LocalMember(peer_address(state.own), state.own.name)
-    plan = plan_member(with_peer_secrets(settings, state), local, directory)
+    secrets = SecretSources(settings, directory)
+    plan = plan_member(with_peer_secrets(settings, state), local, directory, secrets)
     member = plan.options.member
     # The second and third member catch up together, so that there are never two voters for long.
     tuning = replace(member.tuning, flags={"max-learners": "2"})

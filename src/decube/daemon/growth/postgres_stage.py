@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from decube.daemon.data_directory import DataDirectory
     from decube.daemon.growth.registry import ServerRegistry
     from decube.daemon.listeners import Listeners
-    from decube.daemon.node_state import NodeState
+    from decube.server_state import NodeState
 
 _POLL_S: Final = 2.0
 _CLOCK: Final = SystemClock()
@@ -65,7 +65,7 @@ class PostgresStage:
             derived=derived.files,
             expects_data=has_had_data,
         )
-        self._founder = Founder(registry, backend.store)
+        self._founder = Founder(registry, backend.store, node.settings.node.listen_address.port)
         await self._founder.check_start(is_first=not has_had_data)
         registry.save(backend="postgres")
         registry.store = backend.store
@@ -87,6 +87,7 @@ class PostgresStage:
                 if await self._founder.find_successor():
                     return
                 await registry.synchronize()
+                await self._founder.publish_addresses()
             await _CLOCK.sleep(_POLL_S)
 
     def _issue_certificates(self, directory: Path) -> ClusterTls:

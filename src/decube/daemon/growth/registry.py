@@ -3,23 +3,22 @@
 Each server needs both in files before it can open the store, and the store carries changes between
 them. Its rows are encrypted with the peer secret, which no snapshot contains. So they reveal no
 secret, and the rows of another cluster, after the restore of its snapshot, are ignored. A single
-server writes none.
+server writes none. A damaged row is written again from the files, of which the newest wins.
 """
 
 from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 from msgspec.structs import replace
 
+from decube.config.secret_file import SecretLines
 from decube.daemon.growth.member import cluster_size, peer_url
-from decube.daemon.node_state import ServerGrant
 from decube.installation.server_list import with_moved_server, write_server_state
 from decube.keyring.row import secret_id
-from decube.keyring.secret_file import SecretLines
 from decube.keyring.sources import (
     SECRET_FILE,
     confirm_recorded_secret,
@@ -37,8 +36,11 @@ from decube.kit.errors import (
     system_reason,
 )
 from decube.kit.net.addresses import Address
+from decube.kit.presence import path_exists
 from decube.model.joining import MEMBERS_MIN, SERVERS_MAX, THIRD_NEEDED, Server, ServerList
-from decube.store.types import KeyRange, Put, RangeRequest, Txn, has_revision
+from decube.server_state import ServerGrant
+from decube.store.row_format import RAW
+from decube.store.table import Table, TableRow
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -48,11 +50,10 @@ if TYPE_CHECKING:
     from decube.keyring.rotation import Rotation
     from decube.store.protocol import Store
 
-_Value = TypeVar("_Value")
-_LIST_KEY: Final = b"/decube/servers/list"
-_SECRETS_KEY: Final = b"/decube/servers/secrets"
-_NEXT_KEY: Final = b"/decube/servers/next-peer-secret"
-_TRIES_MAX: Final = 16
+_ENCRYPTED: Final = Table(b"/decube/servers/", RAW, "the list of servers")
+_LIST: Final = _ENCRYPTED.row("list")
+_SECRETS: Final = _ENCRYPTED.row("secrets")
+_NEXT_SECRET: Final = _ENCRYPTED.row("next-peer-secret")
 
 
 class ServerRegistry:
@@ -99,14 +100,17 @@ class ServerRegistry:
         }
         return not self.must_restart and by_phase.get(rotation.phase, True)
 
-    async def use_peer_secrets_of(self, rotation: Rotation) -> None:
-        """Take the next step of a rotation. With a shared store, the server then restarts."""
+    async def use_peer_secrets_of(self, rotation: Rotation, *, is_first: bool) -> None:
+        """Take the next step of a rotation. With a shared store, the server then restarts.
+
+        Only the first server creates the new secret: with two, the servers would be split.
+        """
         if self.must_restart:
             return
         current, other = self.state.peer_secret, self.state.other_peer_secret
         if not other:
             # The row of an earlier rotation is unreadable by now, and is replaced.
-            other = await self._update_encrypted(_NEXT_KEY, str, lambda new: new or new_secret())
+            other = await self._share_next_secret(new_secret() if is_first else "")
             self.save(other_peer_secret=other)
         elif self.peer_secret_id == rotation.old:
             self.save(peer_secret=other, other_peer_secret=current)
@@ -114,6 +118,23 @@ class ServerRegistry:
             self.save(other_peer_secret="")
         self._encryption.use(_peer_secrets(self.state))
         self.must_restart = self.state.backend != "embedded"
+
+    async def republish_peer_secret_of(self, rotation: Rotation) -> None:
+        """Write the new secret again if its row is damaged, while other servers may need it."""
+        if rotation.phase == "trust" and self.peer_secret_id == rotation.old:
+            await self._share_next_secret(self.state.other_peer_secret)
+
+    async def _share_next_secret(self, own: str) -> str:
+        """Return the stored one, or else store `own`. Without either, raise `Unavailable`."""
+
+        def merge(stored: str | None) -> str:
+            if not (stored or own):
+                raise Unavailable(
+                    f"{_NEXT_SECRET.key.decode()} is damaged: another server repairs it"
+                )
+            return stored or own
+
+        return await self._update_encrypted(_NEXT_SECRET, str, merge)
 
     def save(self, **fields: object) -> None:
         """Change fields of the state in `servers.json`. Raises `Denied`."""
@@ -170,7 +191,7 @@ class ServerRegistry:
             newer = own if stored is None or stored.generation < own.generation else stored
             return change(with_moved_server(newer, self.state))
 
-        merged = await self._update_encrypted(_LIST_KEY, ServerList, merge)
+        merged = await self._update_encrypted(_LIST, ServerList, merge)
         if merged.generation >= self.state.server_list.generation:
             self.save(server_list=merged)
         if not self.state.uses_postgres:
@@ -182,19 +203,17 @@ class ServerRegistry:
 
         With a `planned` number of servers, only return the size that the cluster would have.
         """
-        from decube.etcd_clusters.etcd_api.shared_keys import SETTINGS, SharedSettings  # noqa: PLC0415 - slow
+        from decube.daemon.growth.shared_settings import SHARED_SETTINGS  # noqa: PLC0415 - slow
+        from decube.etcd_clusters.etcd_api.shared_keys import SharedSettings  # noqa: PLC0415
 
-        size = 0
+        def change(current: SharedSettings) -> SharedSettings:
+            size = cluster_size(len(self.servers), current.size)
+            return replace(current, size=size, peer_urls=tuple(map(peer_url, self.servers)))
 
-        def change(value: bytes | None) -> bytes | None:
-            nonlocal size
-            current = msgspec.json.decode(value or b"{}", type=SharedSettings)
-            size = cluster_size(planned or len(self.servers), current.size)
-            desired = replace(current, size=size, peer_urls=tuple(map(peer_url, self.servers)))
-            return None if planned or desired == current else msgspec.json.encode(desired)
-
-        await self._update(SETTINGS, change)
-        return size
+        row, store = SHARED_SETTINGS, self._open_store
+        if planned:
+            return cluster_size(planned, (await row.get(store) or SharedSettings()).size)
+        return (await row.update(store, change, default=SharedSettings())).size
 
     async def share_secrets(self) -> None:
         """Publish a cluster secret that is new in the file, or adopt one of another server.
@@ -205,7 +224,7 @@ class ServerRegistry:
         if len(self.servers) == 1:
             return
         file = self._directory / SECRET_FILE
-        exists = await asyncio.to_thread(file.exists)
+        exists = await asyncio.to_thread(path_exists, file)
         listed = self._read_secrets(confirms_only_line=False) if exists else SecretLines()
         own = listed.confirmed
 
@@ -215,7 +234,7 @@ class ServerRegistry:
             return list(dict.fromkeys((*(own if own and own[0] not in stored else ()), *stored)))
 
         with suppress(Exhausted):  # a server on a full store must start
-            shared = await self._update_encrypted(_SECRETS_KEY, list[str], merge)
+            shared = await self._update_encrypted(_SECRETS, list[str], merge)
             if tuple(shared[:1]) != own[:1]:
                 try:
                     write_secrets(file, listed.after(*shared))
@@ -227,41 +246,33 @@ class ServerRegistry:
         listed = read_secret_lines(file, confirms_only_line=confirms_only_line)
         return confirm_recorded_secret(listed, self._directory)
 
-    async def _update_encrypted(
-        self, key: bytes, kind: type[_Value], merge: Callable[[_Value | None], _Value]
-    ) -> _Value:
+    async def _update_encrypted[Value](
+        self, row: TableRow[bytes], kind: type[Value], merge: Callable[[Value | None], Value]
+    ) -> Value:
         """Replace the value of an encrypted row by the result of `merge`, and return that."""
-        results: list[_Value] = []
+        results: list[Value] = []
 
-        def change(value: bytes | None) -> bytes | None:
+        def change(value: bytes) -> bytes:
             stored = None
             with suppress(UnknownSecret, UnreadableValue):
-                content = self._encryption.decrypt((value or b"").decode("latin-1"), "row", key)
+                content = self._encryption.decrypt(value.decode("latin-1"), "row", row.key)
                 stored = msgspec.json.decode(content, type=kind)
             results.append(merged := merge(stored))
             if merged == stored:
-                return None
-            return self._encryption.encrypt(msgspec.json.encode(merged), "row", key).encode()
+                return value
+            return self._encryption.encrypt(msgspec.json.encode(merged), "row", row.key).encode()
 
-        await self._update(key, change)
+        await row.update(self._open_store, change, default=b"")
         return results[-1]
 
-    async def _update(self, key: bytes, change: Callable[[bytes | None], bytes | None]) -> None:
-        """Change a row by compare-and-swap. `change` returns None to keep it."""
+    @property
+    def _open_store(self) -> Store:
         if self.store is None:
             raise Unavailable(
                 "this server is not connected to the store",
                 hint="run the command on a server that serves",
             )
-        for _ in range(_TRIES_MAX):
-            row = next(iter((await self.store.range(RangeRequest(range=KeyRange(key)))).kvs), None)
-            if (value := change(row.value if row else None)) is None:
-                return
-            unchanged = has_revision(key, row.mod_revision if row else 0)
-            write = Txn(compares=(unchanged,), success=(Put(key, value),))
-            if (await self.store.txn(write)).succeeded:
-                return
-        raise Unavailable("other servers are changing the list of servers: try again")
+        return self.store
 
 
 def _peer_secrets(state: ServerState) -> tuple[str, ...]:

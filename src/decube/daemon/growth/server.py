@@ -21,7 +21,6 @@ from decube.daemon.backends.backend import Backend, open_backend
 from decube.daemon.data_directory import directory_failure
 from decube.daemon.growth.member import resolve_settings
 from decube.daemon.growth.registry import ServerRegistry
-from decube.daemon.node_state import advertised_address
 from decube.daemon.process import ping_watchdog, watchdog_interval_s
 from decube.installation.server_list import prepare_first_server, read_server_state
 from decube.kit.errors import Invalid
@@ -29,6 +28,7 @@ from decube.kit.imports import import_structlog
 from decube.kit.net.addresses import Address
 from decube.kit.net.local_addresses import is_own_host
 from decube.kit.tasks import cancel_and_wait
+from decube.server_state import advertised_address
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -38,8 +38,8 @@ if TYPE_CHECKING:
     from decube.config.load import LoadedSettings
     from decube.daemon.data_directory import DataDirectory
     from decube.daemon.listeners import Listeners
-    from decube.daemon.node_state import NodeState
     from decube.installation.server_list import ServerState
+    from decube.server_state import NodeState
 
 
 class GrowingServer:

@@ -18,7 +18,7 @@ import structlog
 from decube.daemon.health.checks import degraded_reason, unhealthy_reason
 from decube.daemon.health.client import SOCKET_FILE, TIMEOUT_S
 from decube.kit.errors import DecubeError, system_reason
-from decube.kit.net.unix_sockets import KEEP_FILE, bind_private_socket
+from decube.kit.net.unix_sockets import bind_private_socket
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -47,7 +47,7 @@ class HealthSocket:
             return
         try:
             async with await asyncio.start_unix_server(
-                self._respond, sock=listener, **KEEP_FILE
+                self._respond, sock=listener, cleanup_socket=False
             ) as server:
                 await server.serve_forever()
         finally:

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, Literal
 
 from decube.config.store_directories import log_directories
+from decube.kit.disk_reserve import read_disk
 from decube.model.problems import DISK_FULL, Problem
 
 if TYPE_CHECKING:
@@ -29,7 +30,10 @@ def find_disk_problems(settings: Settings, data_directory: Path) -> list[Problem
     for severity, state, free_bytes_min, fraction in _LIMITS:
         for directory, disk in disks:
             free_bytes = disk.f_bavail * disk.f_frsize
-            if free_bytes < min(free_bytes_min, fraction * disk.f_blocks * disk.f_frsize):
+            limit_bytes = min(free_bytes_min, fraction * disk.f_blocks * disk.f_frsize)
+            if severity == "warning":  # Backups stop there, and on a large disk evictions follow.
+                limit_bytes = max(limit_bytes, read_disk(directory).reserve.size_bytes)
+            if free_bytes < limit_bytes:
                 left = f"{free_bytes >> 20} MiB"
             elif disk.f_favail < min(_INODES_MIN, fraction * disk.f_files):
                 left = f"{disk.f_favail} inodes"

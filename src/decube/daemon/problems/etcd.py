@@ -19,8 +19,8 @@ from decube.store.revisions import read_current_revision
 from decube.store.types import USER_REJECTED
 
 if TYPE_CHECKING:
-    from decube.daemon.node_state import NodeState
     from decube.daemon.recovery.etcd_timeline import EtcdTimeline
+    from decube.server_state import NodeState
     from decube.store.protocol import Store
 
 _RESPONSE_S_MAX: Final = 1.5
@@ -40,7 +40,7 @@ _POSTGRES_OUTAGE: Final = (
 )
 _EMPTIED_STEP: Final = (
     "restore a backup from before that time: "
-    "see `decube manual backup#etcd-was-emptied-or-restored`;"
+    "see `decube manual snapshots#etcd-was-emptied-or-restored`;"
     " if it was intended, restart this server"
 )
 _RESTORED_STEP: Final = (

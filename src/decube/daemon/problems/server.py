@@ -7,9 +7,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from decube.access.permissions import Permission
+from decube.config.secret_file import CONFIRM_HINT
 from decube.daemon.problems.disks import find_disk_problems
 from decube.daemon.problems.etcd import find_etcd_problems
-from decube.keyring.secret_file import CONFIRM_HINT
+from decube.daemon.problems.rows import find_row_problems
 from decube.kit.clock import SystemClock
 from decube.model.problems import (
     ALARM_STEP,
@@ -30,27 +31,30 @@ if TYPE_CHECKING:
 
     from decube.config.settings import Settings
     from decube.daemon.backends.backend import Backend
-    from decube.daemon.node_state import NodeState
-    from decube.daemon.recovery.etcd_timeline import EtcdTimeline
+    from decube.daemon.recovery.gate import GatedStore
+    from decube.objects.codec import UnreadableRows
+    from decube.server_state import NodeState
     from decube.serving.node_info import NodeInfoSource
     from decube.store.protocol import Store
 
 _QUOTA_WARNING_FRACTION: Final = 0.8
 _CERTIFICATES_INTERVAL_S: Final = 30.0
+_ROWS_INTERVAL_S: Final = 5.0
 _LOG_STEP: Final = "fix what it names; the server's log has the details"
 _LEADER_WORK: Final = {"jobs": "jobs", "orchestrator": "controllers"}
 _PERMISSION: Final = Permission("get", "nodeinfo")
 
 
-def server_problem_sources(
+def server_problem_sources(  # noqa: PLR0913, PLR0917 - one argument per dependency
     node: NodeState,
     store: Store,
     backend: Backend,
     data_directory: Path,
-    timeline: EtcdTimeline | None,
+    gate: GatedStore,
+    unreadable: UnreadableRows,
 ) -> list[ProblemSource]:
-    """Return the server's own sources. Only an etcd has a `timeline`."""
-    statistics = backend.statistics
+    """Return the server's own sources. Only the gate of an etcd has a timeline."""
+    statistics, timeline = backend.statistics, gate.timeline
 
     async def find_own() -> list[Problem]:
         problems = [*find_server_problems(node), *find_storage_problems(node.storage_problem)]
@@ -75,6 +79,12 @@ def server_problem_sources(
             permission=_PERMISSION,
             interval_s=_CERTIFICATES_INTERVAL_S,
             is_local=True,
+        ),
+        ProblemSource(
+            name="rows",
+            find=partial(find_row_problems, store, unreadable),
+            permission=_PERMISSION,
+            interval_s=_ROWS_INTERVAL_S,
         ),
     ]
     if node.settings.store.backend in ("etcd", "postgres") and timeline is not None:

@@ -21,14 +21,19 @@ import structlog
 from msgspec.structs import replace
 
 from decube.access.revocations import RevocationList
+from decube.archives.secret_keys import ArchiveKeys
 from decube.daemon.recovery.detection import RestoreDetector
 from decube.daemon.recovery.offers import READING_S_MAX, SnapshotOffers
+from decube.keyring.sources import SecretSources
 from decube.kit.errors import Conflict, DecubeError, Unavailable
-from decube.model.recovery import TIMELINE_KEY, Rollback, Rows, Timeline, read_timeline
+from decube.model.recovery import TIMELINE_KEY, Rollback, Rows, Timeline
 from decube.model.reserved_keys import LEADER_KEY
 from decube.model.timestamps import rfc3339, rfc3339_micro
-from decube.snapshots.locations import SnapshotIndex, open_configured_location, open_history
-from decube.store.types import KeyRange, Put, RangeRequest, Txn, has_revision
+from decube.snapshots.cluster_location import ClusterLocation
+from decube.snapshots.locations import SnapshotIndex
+from decube.store.table import RowDamaged, commit
+from decube.store.timeline import TIMELINE
+from decube.store.types import KeyRange, RangeRequest, has_revision
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -63,6 +68,7 @@ class EtcdTimeline:
         self._store = store
         self._snapshots = settings.snapshot
         self._directory = directory
+        self._secrets = SecretSources(settings, directory)
         self._encryption = encryption
         self._clock = clock
         self._offers = SnapshotOffers(store, len(settings.node.peer_addresses), clock)
@@ -137,10 +143,14 @@ class EtcdTimeline:
             seen, known = detector.seen_revision, detector.timeline
             result = await self._store.range(RangeRequest(range=KeyRange(TIMELINE_KEY)))
             status = await self._store.status()
-            timeline = read_timeline(result.kvs[0].value) if result.kvs else Timeline()
+            written = result.kvs[0].mod_revision if result.kvs else 0
+            try:
+                timeline = TIMELINE.table.decode(result.kvs[0]).value if result.kvs else Timeline()
+            except RowDamaged:
+                await self._replace_damaged_timeline(status.cluster_id, written)
+                continue
             if detector.timeline not in (known, timeline):  # a concurrent read may be newer
                 continue
-            written = result.kvs[0].mod_revision if result.kvs else 0
             # DeCube also raises its revision without losing data.
             is_bumped = status.program.startswith("etcd") and detector.is_bumped(result.revision)
             has_jumped = is_bumped or (result.revision < seen <= detector.seen_revision)
@@ -154,10 +164,16 @@ class EtcdTimeline:
             self._rollback_seen_at = rfc3339(self._clock.now())
         return status.cluster_id, timeline, written
 
+    async def _replace_damaged_timeline(self, cluster_id: int, mod_revision: int) -> None:
+        """Write what this server has read last. Without that, etcd may have been restored."""
+        known = self.detector.timeline
+        if known is None or not known.cluster_id:
+            known = Timeline(cluster_id, needs_recovery=True)
+        _log.error("the damaged timeline is replaced", needs_recovery=known.needs_recovery)
+        await self._replace_timeline(known, mod_revision)
+
     async def _replace_timeline(self, timeline: Timeline, mod_revision: int) -> None:
-        put = Put(TIMELINE_KEY, msgspec.json.encode(timeline))
-        unchanged = has_revision(TIMELINE_KEY, mod_revision)
-        await self._store.txn(Txn(compares=(unchanged,), success=(put,)))
+        await commit(self._store, TIMELINE.replacing(mod_revision, timeline))
 
     async def _enforce_revocations(self) -> None:
         """Revoke tokens again once per connection, because a restore can remain undetected."""
@@ -224,14 +240,13 @@ class EtcdTimeline:
         identity = self._snapshots.encryption.identity_file
         try:
             async with asyncio.timeout(READING_S_MAX):
-                location, _ = open_configured_location(self._snapshots, self._directory)
-                history = open_history(self._snapshots, self._directory, location)
-                index = SnapshotIndex(history.combined_with(location))
+                location = ClusterLocation(self._snapshots, self._directory, self._secrets)
+                index = SnapshotIndex(location.combined())
                 file = Path(identity) if identity else None
                 newer = NewerSnapshots(
                     index,
                     f"{timeline.cluster_id:016x}",
-                    file,
+                    ArchiveKeys(file, self._secrets.read().candidates),
                     self._encryption,
                     _log.warning,
                     timeline,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.errors import Unavailable
 from decube.kit.tasks import cancel_and_wait, wait_at_most
 from decube.store.types import RangeRequest, RangeResult, Txn, TxnResult, has_put
-from decube.store.wrappers import DelegatingStore, Pending, Result
+from decube.store.wrappers import DelegatingStore, Pending
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -65,11 +65,13 @@ class GatedStore(DelegatingStore):
             if not running.cancelled():
                 return running.result()
 
-    def _call(self, operation: str, call: Callable[[Store], Pending[Result]]) -> Pending[Result]:
+    def _call[Result](
+        self, operation: str, call: Callable[[Store], Pending[Result]]
+    ) -> Pending[Result]:
         is_open = self._open.is_set() or operation == "status"
         return call(self._store) if is_open else self._call_when_resumed(call)
 
-    async def _call_when_resumed(self, call: Callable[[Store], Pending[Result]]) -> Result:
+    async def _call_when_resumed[Result](self, call: Callable[[Store], Pending[Result]]) -> Result:
         await self._wait_until_resumed()
         return await call(self._store)
 

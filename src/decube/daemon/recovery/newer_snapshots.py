@@ -13,8 +13,8 @@ from decube.store.embedded.dump import scan_dump
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from pathlib import Path
 
+    from decube.archives.secret_keys import ArchiveKeys
     from decube.kit.crypto.encryption import Encryption
     from decube.model.recovery import Rows, Timeline
     from decube.snapshots.locations import SnapshotIndex
@@ -27,7 +27,7 @@ class NewerSnapshots(NamedTuple):
 
     snapshots: SnapshotIndex
     cluster_id: str
-    identity_file: Path | None
+    keys: ArchiveKeys
     encryption: Encryption | None
     warn: Callable[[str], object]
     timeline: Timeline | None = None
@@ -57,7 +57,7 @@ class NewerSnapshots(NamedTuple):
                 break
             collector = RowCollector(restored, self.encryption)
             try:
-                opened = open_snapshot(self.snapshots, manifest, self.identity_file, _no_progress)
+                opened = open_snapshot(self.snapshots, manifest, self.keys, _no_progress)
                 async with opened as snapshot:
                     await collector.read_dump(snapshot.dump)
             except DecubeError as error:
@@ -77,7 +77,7 @@ class NewerSnapshots(NamedTuple):
             if manifest.cluster_id != self.cluster_id or not is_newer:
                 continue
             try:
-                opened = open_snapshot(self.snapshots, manifest, self.identity_file, _no_progress)
+                opened = open_snapshot(self.snapshots, manifest, self.keys, _no_progress)
                 async with opened as snapshot:
                     return await scan_dump(snapshot.dump, lambda _key, _value: None, b"")
             except DecubeError as error:
@@ -106,7 +106,7 @@ class NewerSnapshots(NamedTuple):
                 ancestors.extend(read_timeline(value).ancestors)
 
         try:
-            opened = open_snapshot(self.snapshots, manifest, self.identity_file, _no_progress)
+            opened = open_snapshot(self.snapshots, manifest, self.keys, _no_progress)
             async with opened as snapshot:
                 await scan_dump(snapshot.dump, visit, TIMELINE_KEY + b"\0")
         except DecubeError as error:

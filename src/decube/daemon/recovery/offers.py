@@ -15,14 +15,15 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Conflict
 from decube.model.reserved_keys import API_SERVERS_PREFIX
-from decube.store.types import KeyRange, Put, RangeRequest, Txn
+from decube.store.table import Table, commit, provided
+from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.store.protocol import Store
     from decube.store.types import Compare
 
-_OFFERS_PREFIX: Final = b"/decube/timeline-offers/%016x/"
+OFFERS: Final = Table(b"/decube/timeline-offers/", int, "the offers of snapshots")
 _OFFERS_WAIT_S: Final = 10.0
 """How long to wait for the offers of servers that may be down."""
 READING_S_MAX: Final = 60
@@ -41,7 +42,7 @@ class SnapshotOffers:
         self._store = store
         self._configured_server_count = configured_server_count
         self._clock = clock
-        self._server_id = secrets.token_hex(8).encode()
+        self._server_id = secrets.token_hex(8)
 
     async def announce(self, cluster_id: int) -> None:
         """Make the other servers wait while this one reads its snapshot."""
@@ -54,15 +55,16 @@ class SnapshotOffers:
         """
         store, started_s = self._store, self._clock.monotonic_s()
         await self._offer(cluster_id, revision, _OFFER_TTL_S)
-        read_offers = RangeRequest(range=KeyRange.prefix(_OFFERS_PREFIX % cluster_id))
         # 0 means unknown: only the orchestrator records the servers.
         server_count = max(self._configured_server_count, (await store.range(_COUNT_SERVERS)).count)
         while (waited_s := self._clock.monotonic_s() - started_s) < _OFFER_TTL_S:
-            offers = (await store.range(read_offers)).kvs
-            if not (await store.txn(Txn(compares=(uncorrected,)))).succeeded:
+            listing = await OFFERS.list(store, f"{cluster_id:016x}/")
+            # A damaged offer may be the best one.
+            offers = [*listing.readable.values(), *(_STILL_READING for _ in listing.damaged)]
+            if not await commit(store, provided(uncorrected)):
                 raise Conflict("another server has recovered the store")
             has_all_offers = 0 < server_count <= len(offers) or waited_s >= _OFFERS_WAIT_S
-            better = {int(offer.value) for offer in offers if int(offer.value) > revision}
+            better = {offer for offer in offers if offer > revision}
             if waited_s >= READING_S_MAX:  # A server that keeps failing renews its announcement.
                 better.discard(_STILL_READING)
             if has_all_offers and not better:
@@ -70,6 +72,6 @@ class SnapshotOffers:
             await self._clock.sleep(_POLL_S)
 
     async def _offer(self, cluster_id: int, revision: int, ttl_s: int) -> None:
-        key = _OFFERS_PREFIX % cluster_id + self._server_id
+        row = OFFERS.row(f"{cluster_id:016x}/{self._server_id}")
         lease = await self._store.lease_grant(ttl_s)
-        await self._store.txn(Txn(success=(Put(key, b"%d" % revision, lease=lease.id),)))
+        await row.overwrite(self._store, revision, lease=lease.id)

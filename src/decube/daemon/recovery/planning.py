@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 import structlog
 
 from decube.access import recovery as access
+from decube.access.retired_machines import RETIRED_MACHINES
 from decube.api.leases import recovery as leases
 from decube.apiserver.identity import recovery as kubernetes
 from decube.jobs import recovery as jobs
-from decube.kit.errors import Conflict
-from decube.machine_plans.recovery import stop_restored_plan
+from decube.kit.errors import Conflict, Corrupt
+from decube.machine_updates.recovery import stop_restored_plan
 from decube.model.recovery import (
     TIMELINE_KEY,
     RecoveryPlan,
@@ -45,6 +47,8 @@ _PREFIXES: Final = tuple(
         (*_JOB_PREFIXES, *access.PREFIXES, *kubernetes.PREFIXES, leases.PREFIX, MACHINE_PLAN_KEY)
     )
 )
+_WRITTEN_BEFORE_RECOVERY: Final = (SIGNING_KEYS_PREFIX, leases.PREFIX, RETIRED_MACHINES)
+"""Servers write these into restored data, so their revisions do not tell the age of the backup."""
 _END: Final = KeyRange.prefix(max(*_PREFIXES, TIMELINE_KEY)).end
 _OPERATIONS_MAX: Final = 100
 _TXN_BYTES_MAX: Final = 256 * 1024
@@ -64,7 +68,7 @@ class RowCollector:
     ) -> None:
         self.rows: Rows = {}
         self.revision = 0
-        """The latest change of a row that was read from a store, signing keys and leases aside."""
+        """The latest change of a row that was read from a store, before any restore."""
         self.timeline = Timeline()
         """The timeline in a dump."""
         self._results = jobs.result_keys(restored)
@@ -73,7 +77,8 @@ class RowCollector:
     def put(self, key: bytes, value: bytes) -> None:
         """Keep a key and its value, if the repair after a restore needs them."""
         if key == TIMELINE_KEY:
-            self.timeline = read_timeline(value)
+            with suppress(Corrupt):  # A restore replaces it, and must not fail because of it.
+                self.timeline = read_timeline(value)
         if not (key.startswith(_PREFIXES) or key in self._results) or self._is_skipped_pod_key(key):
             return
         if key.startswith(kubernetes.SUMMARIZED):
@@ -95,7 +100,7 @@ class RowCollector:
             if not self._is_skipped_pod_key(prefix):
                 async for row in read_all(store, KeyRange.prefix(prefix)):
                     self.put(row.key, row.value)
-                    if not row.key.startswith((SIGNING_KEYS_PREFIX, leases.PREFIX)):
+                    if not row.key.startswith(_WRITTEN_BEFORE_RECOVERY):
                         self.revision = max(self.revision, row.mod_revision)
         reads = [RangeRequest(range=KeyRange(key)) for key in sorted(self._results)]
         for result in await read_ranges(store, reads):

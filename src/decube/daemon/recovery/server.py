@@ -21,6 +21,7 @@ from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Closed, DecubeError, Unavailable, system_reason
 from decube.kit.files import replace_file_durably, sync_directory
+from decube.kit.presence import path_exists
 from decube.model.recovery import Consequence, Rollback, Rows
 from decube.serving.part import Task
 from decube.snapshots.dependencies import PreparedRestore
@@ -95,7 +96,7 @@ class ServerRecovery:
 
     async def finish_interrupted(self) -> None:
         """Complete a recovery that a crash interrupted, if `recovery.pending` exists."""
-        if not self._file.exists():
+        if not path_exists(self._file):
             return
         try:
             pending = msgspec.json.decode(self._file.read_bytes(), type=_PendingRecovery)

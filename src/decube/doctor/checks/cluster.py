@@ -11,7 +11,7 @@ from decube.apiserver.diagnosis.cluster import diagnose_node
 from decube.apiserver.diagnosis.findings import ReadForbidden
 from decube.apiserver.diagnosis.view import STARTUP_S, UserScopedLister
 from decube.daemon.problems.server import find_quota_problems
-from decube.doctor.checks.problems import check_external_etcd, check_server_of_login
+from decube.doctor.checks.problems import check_external_etcd
 from decube.doctor.checks.secret import KEYRING_PROBLEM
 from decube.doctor.findings import Check, Result, join_names, ok_unless, result_of
 from decube.doctor.metrics import read_gauges
@@ -20,11 +20,15 @@ from decube.etcd_clusters.types import KnownCluster
 from decube.installation.components import list_components, list_nodes
 from decube.installation.services import is_server_waiting
 from decube.installation.versions import SKEW_POLICY, may_be_mixed, parse_version
+from decube.jobs.protocol import EARLIER_ISOLATION_LABEL
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Unavailable
+from decube.kit.net.addresses import is_public_ip
 from decube.kit.text import count_of
 from decube.kit.version import product_version
-from decube.kube.metadata import name_of
+from decube.kube.metadata import annotations_of, name_of
+from decube.kube.nodes import is_simulated, node_ips_of
+from decube.kube.pod_tunnel import TUNNEL_MODE_ANNOTATION, WIREGUARD_PORT
 from decube.model.joining import THIRD_NEEDED
 from decube.model.problems import ALARM_STEP, lost_machine_step
 
@@ -38,10 +42,7 @@ if TYPE_CHECKING:
 
 
 def check_server(target: Target) -> Iterator[Result]:
-    """Check that the server of this machine, or of a login, responds and is healthy."""
-    if target.login is not None:
-        yield from check_server_of_login(target.login())
-        return
+    """Check that the server of this machine responds and is healthy."""
     if not (target.server or target.installation or target.is_restricted):
         yield Result("skipped", "no server was found on this machine: see --config and --data-dir")
     if target.server is None or target.is_restricted:
@@ -108,6 +109,24 @@ def check_store(target: Target) -> Iterator[Result]:
         yield from ok_unless(map(result_of, find_quota_problems(size, quota)), fine)
 
 
+def report_public_tunnel(nodes: list[Node]) -> Iterator[Result]:
+    """Report pod traffic that crosses the internet without encryption."""
+    real = [node for node in nodes if not is_simulated(node)]
+    exposed = [
+        name_of(node)
+        for node in real
+        if annotations_of(node).get(TUNNEL_MODE_ANNOTATION) != "wireguard"
+        if any(map(is_public_ip, node_ips_of(node)[:1]))
+    ]
+    if exposed and len(real) > 1:
+        yield Result(
+            "warning",
+            f"{join_names(exposed)}: pod traffic uses a public address, and is not encrypted",
+            f"open the UDP port {WIREGUARD_PORT} between the nodes, and set "
+            "orchestrator.pod_tunnel to wireguard; set it to auto if you trust the network",
+        )
+
+
 def check_nodes(target: Target) -> Iterator[Result]:
     """Check that the nodes are ready, and report their conditions."""
     if (kubeconfig := target.kubeconfig) is None:
@@ -122,6 +141,8 @@ def check_nodes(target: Target) -> Iterator[Result]:
         remedy = "run `decube agent` here, or `decube nodes token create` for another machine"
         yield Result("warning", "there is no node, so pods stay pending", remedy)
         return
+    if target.settings is not None and not target.settings.orchestrator.pod_tunnel:
+        yield from report_public_tunnel(nodes)
     # Many nodes often have the same problem.
     affected: dict[Result, list[str]] = defaultdict(list)
     for node in nodes:
@@ -161,7 +182,14 @@ def check_executors(target: Target) -> Iterator[Result]:
     """Check that jobs have an executor, and that the one of this machine is connected."""
     if target.api is None or "jobs" not in target.api.info()["apis"]:
         return
-    names = [executor["name"] for executor in target.api.executors()]
+    labels = {executor["name"]: executor["labels"] for executor in target.api.executors()}
+    names = list(labels)
+    if earlier := [name for name in names if EARLIER_ISOLATION_LABEL in labels[name]]:
+        yield Result(
+            "warning",
+            f"global jobs share /tmp and a home on {join_names(earlier)}, as before the upgrade",
+            "decide as in `decube manual executor-reference#after-an-upgrade`",
+        )
     own = target.installation
     if own is not None and "executor" in own.roles and own.name not in names:
         remedy = "`journalctl -u decube-executor` shows why"
@@ -189,7 +217,7 @@ def check_versions(target: Target) -> Iterator[Result]:
         names[product_version()] = names[product_version()] or ["this machine"]
     versions = sorted(names, key=lambda version: parse_version(version) or ())
     if len(versions) == 1:
-        yield Result("ok", f"{versions[0]} everywhere")
+        yield Result("ok", f"{versions[0]} {'on the servers' if target.login else 'everywhere'}")
     elif versions:
         found = "; ".join(f"{join_names(names[key])}: {key or 'older'}" for key in versions)
         remedy = "run `decube upgrade FILE` on the machines with the older version, servers first"
@@ -198,7 +226,7 @@ def check_versions(target: Target) -> Iterator[Result]:
         if all(may_be_mixed(version, own) for version in versions):
             yield Result("warning", f"the versions differ: {found}", remedy)
         else:
-            remedy = "upgrade the older machines; see `decube manual upgrade#skip-versions`"
+            remedy = "upgrade the older machines; see `decube manual upgrade`"
             yield Result("error", f"{own} {SKEW_POLICY}, but there are {found}", remedy)
 
 

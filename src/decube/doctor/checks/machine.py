@@ -10,11 +10,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from decube.agent.disk_images.support import find_obstacle
 from decube.agent.host_stats import has_disk_pressure, read_host_memory_usage, read_meminfo
 from decube.agent.preflight import check_host_for_bundled_containerd, check_runtime_config_and_host
 from decube.config.warnings import collect_config_warnings
-from decube.containers.containerd_paths import listener_pid, locate_containerd
-from decube.containers.managed_containerd import cni_plugin_directories
+from decube.cri.containerd_paths import listener_pid, locate_containerd
+from decube.cri.managed_containerd import cni_plugin_directories
 from decube.daemon.problems.disks import DISK_ERROR_BYTES, DISK_WARNING_BYTES
 from decube.daemon.problems.machine import (
     CLOCK_STEP,
@@ -113,6 +114,14 @@ def check_disks(target: Target) -> Iterator[Result]:
         else:
             severity = _severity_below(free, DISK_WARNING_BYTES, DISK_ERROR_BYTES)
             yield Result(severity, message, remedy if severity != "ok" else "")
+
+
+def check_disk_images(_target: Target) -> Iterator[Result]:
+    """Say whether volumes can have limits. A node reports a problem once one needs that."""
+    if obstacle := find_obstacle():
+        yield Result("ok", f"volumes can only be directories, without a limit; {obstacle}")
+    else:
+        yield Result("ok", "volumes can have limits and snapshots")
 
 
 def check_memory(target: Target) -> Iterator[Result]:
@@ -305,6 +314,11 @@ CHECKS: Final = (
         lambda target: target.installation and not target.is_restricted,
     ),
     Check("machine/disk", check_disks),
+    Check(
+        "machine/volumes",
+        check_disk_images,
+        lambda target: target.may_run_pods and os.geteuid() == 0,
+    ),
     Check("machine/memory", check_memory),
     Check("machine/clock", check_clock),
     Check("machine/services", check_services),

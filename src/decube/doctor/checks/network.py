@@ -24,7 +24,7 @@ from decube.agent.network.pod_network import find_disabled_required_sysctls
 from decube.client.responses import failure_reason
 from decube.config.clusters import GOSSIP_PORT_OFFSET, PEER_PORT
 from decube.config.store_addresses import store_addresses
-from decube.containers.containerd_paths import locate_containerd
+from decube.cri.containerd_paths import locate_containerd
 from decube.doctor.findings import Check, Result, join_names, ok_unless
 from decube.installation.checks import check_networks
 from decube.installation.components import load_failover_config

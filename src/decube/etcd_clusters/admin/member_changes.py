@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.etcd_clusters.etcd_api.client import quorum
+from decube.etcd_clusters.etcd_api.gateway import ClusterUnhealthy
 from decube.etcd_clusters.etcd_api.shared_keys import SharedKeys, SharedSettings, cluster_lock
 from decube.etcd_clusters.leader_transfer import move_leader
 from decube.etcd_clusters.overview import fetch_overview, unhealthy_reason
@@ -118,8 +119,8 @@ class MemberChanges:
         while True:
             try:
                 await self._context.etcd.remove(url, target.member.id)
-            except Unavailable as error:
-                if "unhealthy" not in error.message or clock.monotonic_s() > deadline_s:
+            except ClusterUnhealthy:
+                if clock.monotonic_s() > deadline_s:
                     raise
                 await clock.sleep(_RETRY_S)
             else:

@@ -11,7 +11,7 @@ from decube.kit.errors import Invalid, system_reason
 from decube.kit.http.server import HttpServer
 from decube.kit.net.addresses import parse_address
 from decube.kit.net.ip_families import socket_family_of
-from decube.kit.net.unix_sockets import KEEP_FILE, bind_private_socket
+from decube.kit.net.unix_sockets import bind_private_socket
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -66,7 +66,9 @@ async def serve(listener: socket.socket, routes: ManagerRouter) -> None:
     """Serve HTTP requests on a listening socket until cancelled."""
     connections = HttpServer(routes.dispatch)
     if listener.family == socket.AF_UNIX:
-        server = await asyncio.start_unix_server(connections.serve, sock=listener, **KEEP_FILE)
+        server = await asyncio.start_unix_server(
+            connections.serve, sock=listener, cleanup_socket=False
+        )
     else:
         server = await asyncio.start_server(connections.serve, sock=listener)
     try:

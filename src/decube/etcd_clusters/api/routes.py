@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -33,7 +33,6 @@ if TYPE_CHECKING:
     Route = Callable[[Request], Awaitable[Response | JsonLines]]
 
 _READ_METHODS: Final = ("GET", "HEAD", "OPTIONS")
-Body = TypeVar("Body")
 _PROGRESS_S: Final = 0.2
 _encode: Final = msgspec.json.Encoder(enc_hook=str).encode
 
@@ -149,6 +148,11 @@ def write_routes(service: ClusterService) -> Mapping[str, Route]:
     async def snapshot(_: Request) -> Response | JsonLines:
         return _stream_backup_progress(service)
 
+    async def remove_snapshot(request: Request) -> Response:
+        backup_id = request.query.get("id", "")
+        await service.remove_snapshot(backup_id)
+        return json_response({"id": backup_id})
+
     return {
         "/pause": change_route(PauseRequest, changes.pause),
         "/resume": change_route(PauseRequest, changes.resume),
@@ -159,6 +163,7 @@ def write_routes(service: ClusterService) -> Mapping[str, Route]:
         "/upgrade": change_route(UpgradeRequest, changes.upgrade),
         "/restore": change_route(RestoreRequest, service.restores.restore),
         "/snapshots": snapshot,
+        "/snapshots/remove": remove_snapshot,
     }
 
 
@@ -169,7 +174,9 @@ async def _reject_removal(_: ReplaceRequest) -> ChangePlan:
     )
 
 
-def change_route(body_type: type[Body], change: Callable[[Body], Awaitable[ChangePlan]]) -> Route:
+def change_route[Body](
+    body_type: type[Body], change: Callable[[Body], Awaitable[ChangePlan]]
+) -> Route:
     """Return a route that decodes a request, and responds with the steps of its change."""
 
     async def route(request: Request) -> Response:

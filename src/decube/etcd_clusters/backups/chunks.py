@@ -35,6 +35,8 @@ class BackupDraft(NamedTuple):
     revision: int
     cluster_id: str
     etcd_version: str
+    manual: bool = False
+    encryption_secret_id: str = ""
 
 
 async def create_backup(
@@ -65,6 +67,8 @@ async def create_backup(
             database_checksum=snapshot.checksum,
             compression=form.compression,
             encryption=form.encryption,
+            encryption_secret_id=draft.encryption_secret_id,
+            manual=draft.manual,
             chunks=written.chunks,
         )
         await index.commit(manifest)
@@ -77,8 +81,8 @@ async def create_backup(
 async def read_database(
     index: ManifestIndex[BackupManifest],
     backup: Backup,
-    load_keys: Callable[[], DecryptionKeys | None],
-) -> AsyncGenerator[bytes, None]:
+    load_keys: Callable[[str], DecryptionKeys | None],
+) -> AsyncGenerator[bytes]:
     """Stream a backup's etcd database and its SHA-256. They are verified only at the end.
 
     Raises `Damaged`, `Denied` without the right key, and `NotFound` if the backup was deleted.
@@ -88,7 +92,7 @@ async def read_database(
         raise Damaged(f"backup {backup.id} has changed: its checksum was {backup.checksum}")
     keys = None
     if manifest.encryption != "none":
-        keys = await asyncio.to_thread(load_keys)
+        keys = await asyncio.to_thread(load_keys, manifest.encryption_secret_id)
         if keys is None:
             raise Denied(
                 f"backup {backup.id} is encrypted, and there is no key to decrypt it",

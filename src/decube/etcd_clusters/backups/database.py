@@ -53,7 +53,7 @@ class SnapshotVerifier:
         self._pieces = pieces
         self.checksum = ""
 
-    async def checked(self) -> AsyncGenerator[bytes, None]:
+    async def checked(self) -> AsyncGenerator[bytes]:
         """Yield the etcd database, then its SHA-256. Raises `Unavailable` if it is corrupt."""
         digest = hashlib.sha256()
         held = b""

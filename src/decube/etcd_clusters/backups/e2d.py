@@ -25,12 +25,13 @@ import zlib
 from typing import TYPE_CHECKING, Final
 
 from decube.archives.encryption import DecryptionKeys, Recipients
+from decube.archives.secret_keys import derive_identity
 from decube.etcd_clusters.backups.database import HEAD_BYTES, TRAILER_BYTES, database_bytes
 from decube.etcd_clusters.backups.manifest import Backup
 from decube.kit.errors import Damaged, Denied, Invalid, NotFound, Unavailable
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Iterable, Iterator
+    from collections.abc import AsyncGenerator, Iterator
 
     from decube.archives.location.protocol import Location, StoredObject
 
@@ -45,9 +46,6 @@ _MAC_BYTES: Final = 32
 _VARINT_BYTES_MAX: Final = 10
 _PEM: Final = re.compile(rb"-----BEGIN [A-Z ]*PRIVATE KEY-----(.*?)-----END ", re.DOTALL)
 _PURPOSE: Final = b"decube etcd backup, age"
-_BECH32: Final = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
-_GENERATOR: Final = (0x3B6A57B2, 0x26508E6D, 0x1EA119FA, 0x3D4233DD, 0x2A1462B3)
-_AGE_PREFIX: Final = "age-secret-key-"
 
 
 class E2dFile:
@@ -77,7 +75,7 @@ class E2dFile:
             location=f"{self._location.url}/{self._name}",
         )
 
-    async def database(self, backup: Backup) -> AsyncGenerator[bytes, None]:
+    async def database(self, backup: Backup) -> AsyncGenerator[bytes]:
         """Stream the etcd database and its SHA-256. Raises `Unavailable` if the file changes.
 
         The bytes must not be used before the end of the stream.
@@ -234,31 +232,5 @@ def e2d_key(ca_key: bytes) -> bytes:
 
 def age_keys(key: bytes) -> tuple[Recipients, DecryptionKeys]:
     """Derive the age key pair for DeCube's own backups from e2d's key."""
-    import pyrage  # noqa: PLC0415 - only where backups are encrypted
-    from cryptography.hazmat.primitives import hashes  # noqa: PLC0415
-    from cryptography.hazmat.primitives.kdf.hkdf import HKDF  # noqa: PLC0415
-
-    secret = HKDF(hashes.SHA256(), length=32, salt=None, info=_PURPOSE).derive(key)
-    identity = pyrage.x25519.Identity.from_str(_encode_bech32(_AGE_PREFIX, secret).upper())
+    identity = derive_identity(key, _PURPOSE)
     return Recipients([identity.to_public()]), DecryptionKeys([identity], "the CA's private key")
-
-
-def _encode_bech32(prefix: str, content: bytes) -> str:
-    """Encode bytes as Bech32 (BIP 173), the format of age keys."""
-    bits = int.from_bytes(content) << (-len(content) * 8 % 5)
-    count = -(-len(content) * 8 // 5)
-    values = [bits >> 5 * (count - 1 - position) & 31 for position in range(count)]
-    expanded = [*(ord(char) >> 5 for char in prefix), 0, *(ord(char) & 31 for char in prefix)]
-    check = _bech32_checksum([*expanded, *values, *[0] * 6]) ^ 1
-    values += [check >> 5 * (5 - position) & 31 for position in range(6)]
-    return f"{prefix}1{''.join(_BECH32[value] for value in values)}"
-
-
-def _bech32_checksum(values: Iterable[int]) -> int:
-    check = 1
-    for value in values:
-        top = check >> 25
-        check = (check & 0x1FFFFFF) << 5 ^ value
-        for position, generator in enumerate(_GENERATOR):
-            check ^= generator if top >> position & 1 else 0
-    return check

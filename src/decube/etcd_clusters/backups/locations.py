@@ -26,11 +26,13 @@ from decube.etcd_clusters.backups.e2d import E2dFile, age_keys
 from decube.etcd_clusters.backups.manifest import BACKUP_FORMAT
 from decube.etcd_clusters.backups.service import BackupOptions, BackupService, BackupStore
 from decube.kit.errors import Invalid, Unauthenticated
+from decube.kit.retention import parse_periods
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from decube.archives.location.protocol import Location
+    from decube.etcd_clusters.backups.service import ServerBackups
     from decube.etcd_clusters.backups.settings import BackupSettings
 
 FOLDER: Final = "etcd-backups"
@@ -41,13 +43,14 @@ _SPACES_KEYS: Final = ("SPACES_ACCESS_KEY", "SPACES_SECRET_KEY")
 _log = structlog.get_logger("decube.backups")
 
 
-def open_backups(
+def open_backups(  # noqa: PLR0913 - the last three are for a server's etcd
     settings: BackupSettings,
     directory: Path,
     e2d_key: bytes | None,
     *,
     metadata_allowed: bool = False,
     parent: str = "",
+    server: ServerBackups | None = None,
 ) -> BackupService:
     """Build the backup service from a cluster's settings, without any network request.
 
@@ -62,6 +65,11 @@ def open_backups(
             setting="snapshot.extraArgs",
             names=sorted(settings.extra_args),
         )
+    try:
+        periods = parse_periods(settings.retention_periods, settings.retention_count)
+    except ValueError as error:
+        setting = "snapshot.retentionPeriods"
+        raise Invalid(f"{setting}: {error}", field=setting) from error
     recipients, load_keys = _backup_encryption_keys(settings, e2d_key)
     locations = open_locations(settings, directory, os.environ, metadata_allowed=metadata_allowed)
     prefix = f"{parent}/" if parent else ""
@@ -85,6 +93,8 @@ def open_backups(
         recipients=recipients,
         load_keys=load_keys,
         retention_count=settings.retention_count,
+        retention_periods=periods,
+        server=server,
         retention_age_s=settings.retention_age.seconds,
     )
     return BackupService(store, options)

@@ -24,7 +24,8 @@ class Backup(msgspec.Struct, frozen=True, kw_only=True):
     """A complete backup of an etcd cluster, as listed to users.
 
     `checksum` is the hex SHA-256 of the database file without its trailer. e2d's snapshot file has
-    the id `e2d`, and no checksum, revision (0), cluster id or version.
+    the id `e2d`, and no checksum, revision (0), cluster id or version. A `manual` backup never
+    expires.
     """
 
     id: str
@@ -36,6 +37,7 @@ class Backup(msgspec.Struct, frozen=True, kw_only=True):
     checksum: str
     location: str
     verified: bool = False
+    manual: bool = False
 
 
 class BackupManifest(msgspec.Struct, frozen=True, kw_only=True):
@@ -55,6 +57,8 @@ class BackupManifest(msgspec.Struct, frozen=True, kw_only=True):
     database_checksum: str
     compression: Compression = "none"
     encryption: Encryption = "none"
+    encryption_secret_id: str = ""
+    manual: bool = False
     chunks: tuple[ChunkEntry, ...]
 
 

@@ -27,6 +27,7 @@ from decube.kit.errors import (
     Unavailable,
 )
 from decube.kit.files import sync_directory
+from decube.kit.presence import directory_exists, file_exists, path_exists
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -166,9 +167,9 @@ class RestoreTool:
 
 
 def _prepare_directories(database: Path, to: Path, partial: Path) -> None:
-    if not database.is_file():
+    if not file_exists(database):
         raise NotFound(f"{database} does not exist")
-    if to.exists() and (not to.is_dir() or any(to.iterdir())):
+    if path_exists(to) and (not directory_exists(to) or any(to.iterdir())):
         raise AlreadyExists(f"{to} already exists: rename it before a restore")
     # Remove the leftovers of a killed restore.
     shutil.rmtree(partial, ignore_errors=True)
@@ -191,4 +192,4 @@ def _candidate_tool_paths(etcd: Path, name: str) -> Iterator[Path]:
         for file in (name, program.name.replace("etcd", name, 1))
     ]
     paths += (Path(shutil.which(name, path=folder) or "") for folder in os.get_exec_path())
-    yield from dict.fromkeys(path for path in paths if path.is_file())
+    yield from dict.fromkeys(path for path in paths if file_exists(path))

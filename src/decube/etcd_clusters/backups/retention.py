@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from datetime import timedelta
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.retention import Periods, Policy, Saved, select_expired
+
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Container, Iterable, Sequence
     from datetime import datetime
 
     from decube.etcd_clusters.backups.manifest import Backup
 
 REVISIONS_MIN: Final = 1_000_000_000
 REVISIONS_PER_S: Final = 10_000
+_NO_PERIODS: Final = Periods()
 
 
 def revision_bump(backup: Backup, now: datetime, others: Iterable[Backup] = ()) -> int:
@@ -35,29 +40,38 @@ def reachable_revision(revision: int, seen_at: datetime, now: datetime) -> int:
     return revision + int(max(0.0, (now - seen_at).total_seconds()) * REVISIONS_PER_S)
 
 
-def expired(
-    backups: Iterable[Backup], now: datetime, *, count: int, age_s: float = 0.0
+def expired(  # noqa: PLR0913 - the settings are named
+    backups: Iterable[Backup],
+    now: datetime,
+    *,
+    count: int,
+    age_s: float = 0.0,
+    periods: Periods = _NO_PERIODS,
+    damaged: Container[str] = (),
 ) -> Sequence[Backup]:
-    """Return the backups to prune: those beyond `count`, or older than a non-zero `age_s`.
+    """Return the scheduled backups beyond `count` and `periods`, or older than a non-zero `age_s`.
 
     Each cluster id is treated separately. A restore changes the id, so the backups from before it
-    stay, in case it was a mistake. The newest backup of each id, and its last verified one, never
-    expire. Clocks can be wrong, so both the newest by time and the newest by revision stay.
+    stay, in case it was a mistake. The last verified backup of each id never expires.
     """
+    policy = Policy(count, periods, not_before=now - timedelta(seconds=age_s) if age_s else None)
     clusters: dict[str, list[Backup]] = defaultdict(list)
-    for backup in backups:
-        clusters[backup.cluster_id].append(backup)
+    for backup in sorted(backups, key=attrgetter("created_at"), reverse=True):
+        if not backup.manual:
+            clusters[backup.cluster_id].append(backup)
     expired_backups: list[Backup] = []
     for of_cluster in clusters.values():
-        by_time = sorted(of_cluster, key=lambda backup: backup.created_at, reverse=True)
-        by_revision = sorted(of_cluster, key=lambda backup: backup.revision, reverse=True)
-        verified = [backup for backup in by_time if backup.verified]
-        kept = {backup.id for backup in (by_time[0], by_revision[0], *verified[:1])}
-        recent = {backup.id for order in (by_time, by_revision) for backup in order[:count]}
-        expired_backups += [
-            backup
-            for backup in by_time
-            if backup.id not in kept
-            and (backup.id not in recent or 0 < age_s < (now - backup.created_at).total_seconds())
+        verified = next((b for b in of_cluster if b.verified and b.id not in damaged), None)
+        items = [
+            Saved(
+                backup.id,
+                backup.created_at,
+                backup.revision,
+                is_pinned=backup is verified,
+                is_damaged=backup.id in damaged,
+            )
+            for backup in of_cluster
         ]
+        ids = set(select_expired(items, policy))
+        expired_backups += [backup for backup in of_cluster if backup.id in ids]
     return expired_backups

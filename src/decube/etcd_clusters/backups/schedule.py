@@ -5,23 +5,26 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from datetime import timedelta
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from decube.archives.schedule import JITTER, LeaderSchedule
 from decube.etcd_clusters.backups.restore_tool import RestoreTool
+from decube.kit.backoff import BackoffPolicy
 from decube.kit.errors import DecubeError, Exhausted
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
     from decube.etcd_clusters.backups.manifest import Backup
-    from decube.etcd_clusters.backups.service import BackupService
+    from decube.etcd_clusters.backups.service import BackupService, BackupStore
     from decube.etcd_clusters.backups.settings import BackupSettings
+    from decube.etcd_clusters.etcd_api.messages import StatusResponse
     from decube.etcd_clusters.machine.context import ManagerContext
 
 # Called with the bytes transferred so far, and the expected total.
-Progress: TypeAlias = "Callable[[int, int], None]"
+type Progress = Callable[[int, int], None]
 _RETRY_S_MAX: Final = 60.0
 # A test restore costs as much as a real one.
 _VERIFY_RETRY_S: Final = 3600.0
@@ -49,42 +52,63 @@ class BackupSchedule:
         self.found_at_start: Backup | None = None
         """Only for the status: by now it may be outdated or pruned."""
         self.last_verified: Backup | None = None
-        self._backup_problem = ""
+        self._prune_problem = ""
         self._verify_problem = ""
+        self._status: StatusResponse | None = None
+        self._is_leader = False
+        self._store: BackupStore | None = None
+        retry_s = min(self._interval_s, _RETRY_S_MAX) or _RETRY_S_MAX
+        self._schedule = LeaderSchedule(
+            "backups",
+            self._run_round,
+            leads=self._leads,
+            poll_s=min(retry_s, _LEADERSHIP_POLL_S),
+            retry=BackoffPolicy(initial_s=retry_s, max_s=retry_s, jitter=JITTER),
+            clock=context.clock,
+        )
 
     @property
     def problem(self) -> str:
         """Why the last backup or the last verification failed, or ""."""
-        return self._backup_problem or self._verify_problem
+        return self._schedule.problem or self._prune_problem or self._verify_problem
 
     async def run(self) -> None:
         """Create, verify and prune backups while the local member is leader, until cancelled."""
         with suppress(DecubeError):  # The leader reports a broken location below.
             self.found_at_start = await self.backups.newest()
-        if not self._interval_s:
-            return
-        while True:
-            delay_s = min(self._interval_s, _LEADERSHIP_POLL_S)
-            try:
-                status = await self._context.local_status()
-                if status is not None and status.is_leader:
-                    delay_s = min(self._interval_s, _RETRY_S_MAX)
-                    header = status.header
-                    await self._ensure_current_backup(header.revision, f"{header.cluster_id:x}")
-                    # Later errors must not cause more backups: they may not be deletable.
-                    delay_s = self._interval_s
-                    await self._verify_backup_if_due()
-                    await self.backups.prune()
-                elif status is not None and status.leader:
-                    # The new leader verifies the backups, and reports its own result.
-                    self._verify_problem = ""
-                    self._next_verify_check_s = self._context.clock.monotonic_s()
-                self._backup_problem = ""
-            except DecubeError as error:
-                if error.message != self._backup_problem:
-                    _log.error("the backups failed", error=error.message, **error.details)
-                self._backup_problem = error.message
-            await self._context.clock.sleep(delay_s)
+        if self._interval_s:
+            await self._schedule.run()
+
+    async def _leads(self) -> bool:
+        """Return whether the local member is the leader, and notice a new, empty location."""
+        status = self._status = await self._context.local_status()
+        if status is not None:  # One missed response of the leader must not cause a backup.
+            self._is_leader = status.is_leader
+        if status is not None and status.leader and not status.is_leader:
+            # The new leader verifies the backups, and reports its own result.
+            self._verify_problem = self._prune_problem = ""
+            self._next_verify_check_s = self._context.clock.monotonic_s()
+        with suppress(DecubeError):  # A round reports a location that cannot be opened.
+            if self._store is not None and self.backups.store is not self._store:
+                self._store = None
+                self._schedule.request_round()
+        return self._is_leader
+
+    async def _run_round(self) -> float:
+        if (status := self._status) is None:
+            return _LEADERSHIP_POLL_S
+        self._store, cluster_id = self.backups.store, f"{status.header.cluster_id:x}"
+        await self._ensure_current_backup(status.header.revision, cluster_id)
+        await self._verify_backup_if_due()
+        try:
+            await self.backups.prune(cluster_id)
+        except DecubeError as error:  # An early retry would add backups that may not be deletable.
+            if error.message != self._prune_problem:
+                _log.error("the backups failed", error=error.message, **error.details)
+            self._prune_problem = error.message
+        else:
+            self._prune_problem = ""
+        return self._interval_s
 
     async def _ensure_current_backup(self, revision: int, cluster_id: str) -> None:
         """Create a backup, unless the location has an undamaged one of the current revision."""
@@ -97,11 +121,11 @@ class BackupSchedule:
         try:
             await self.create()
         except Exhausted:
-            await self.backups.prune()
+            await self.backups.prune(cluster_id)
             raise
 
     async def create(
-        self, *, report: Progress = lambda _done, _total: None, url: str = ""
+        self, *, report: Progress = lambda _done, _total: None, url: str = "", manual: bool = False
     ) -> Backup:
         """Back up the local member, or the etcd at `url`. Needs no quorum.
 
@@ -118,6 +142,7 @@ class BackupSchedule:
                 revision=header.revision,
                 cluster_id=f"{header.cluster_id:x}",
                 etcd_version=status.version,
+                manual=manual,
             )
         _log.info("created a backup", id=self.last.id, revision=self.last.revision)
         return self.last

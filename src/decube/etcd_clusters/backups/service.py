@@ -12,9 +12,8 @@ from collections import Counter
 from contextlib import aclosing, contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import datetime
-from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 import msgspec
 import structlog
@@ -22,12 +21,16 @@ import structlog
 from decube.archives.index import UnfinishedChunks
 from decube.archives.location.directory import PARTIAL, DirectoryLocation, translate_os_error
 from decube.archives.location.earlier import find_earlier_url
+from decube.archives.secret_keys import ArchiveKeys, recipients_of
 from decube.etcd_clusters.backups.e2d import E2D_ID, E2dFile
 from decube.etcd_clusters.backups.manifest import Backup, BackupManifest
 from decube.etcd_clusters.backups.retention import expired
 from decube.kit.clock import Clock, SystemClock
-from decube.kit.errors import Conflict, Damaged, DecubeError, Unavailable, system_reason
+from decube.kit.disk_reserve import spare_bytes
+from decube.kit.errors import Conflict, Damaged, DecubeError, NotFound, Unavailable, system_reason
 from decube.kit.ids import Ids, RandomIds
+from decube.kit.presence import directory_exists
+from decube.kit.retention import Periods
 from decube.model.timestamps import rfc3339
 
 if TYPE_CHECKING:
@@ -61,6 +64,29 @@ class BackupStore:
     history: LocationHistory | None = None
 
 
+class EncryptingSecret(NamedTuple):
+    """A cluster secret with its id."""
+
+    id: str
+    secret: str
+
+    def __repr__(self) -> str:
+        return f"EncryptingSecret({self.id})"
+
+
+class ServerBackups(Protocol):
+    """What the backups of a DeCube server's etcd share with its snapshots."""
+
+    def store(self, configured: BackupStore) -> BackupStore:
+        """Return the location that the cluster uses now."""
+
+    def encrypting_secret(self, url: str) -> EncryptingSecret | None:
+        """Return the secret for a new backup in a location, if one encrypts it."""
+
+    def known_secrets(self) -> tuple[str, ...]:
+        """Return everything that may decrypt a backup."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BackupOptions:
     """The compression, encryption and retention of backups, and the directory for test restores."""
@@ -70,7 +96,9 @@ class BackupOptions:
     recipients: Recipients | None = None
     load_keys: Callable[[], DecryptionKeys | None] = lambda: None
     retention_count: int = 10
+    retention_periods: Periods = field(default_factory=Periods)
     retention_age_s: float = 0.0
+    server: ServerBackups | None = None
     clock: Clock = field(default_factory=SystemClock)
     ids: Ids = field(default_factory=RandomIds)
 
@@ -79,18 +107,28 @@ class BackupService:
     """Creates, lists, fetches, verifies and prunes the backups of one cluster."""
 
     def __init__(self, store: BackupStore, options: BackupOptions) -> None:
-        self._index = store.index
-        self._is_own = store.is_own
+        self._configured = self._used = store
         self._e2d = store.e2d
         self._history = store.history
         self._options = options
-        abandoned_after_s = ABANDONED_LOCALLY_AFTER_S if store.is_own else ABANDONED_AFTER_S
-        self._unfinished = UnfinishedChunks(store.index, options.clock, abandoned_after_s)
+        self._unfinished = _unfinished_chunks(store, options.clock)
         self._in_use: Counter[str] = Counter()
         self._verify_lock = asyncio.Lock()
         # Only checksums count: the restore tool can also fail for a reason of this machine.
         self._damaged_ids: set[str] = set()
         self._undeletable_ids: set[str] = set()
+
+    @property
+    def store(self) -> BackupStore:
+        """The current location. That of a server can change at any time."""
+        server = self._options.server
+        if (store := server.store(self._configured) if server else self._used) is not self._used:
+            self._used, self._unfinished = store, _unfinished_chunks(store, self._options.clock)
+        return store
+
+    @property
+    def _index(self) -> ManifestIndex[BackupManifest]:
+        return self.store.index
 
     def record_location(self) -> None:
         """Remember the location, so that its backups are still found after it has changed."""
@@ -98,7 +136,13 @@ class BackupService:
             self._history.record()
 
     async def create(
-        self, database: AsyncIterator[bytes], *, revision: int, cluster_id: str, etcd_version: str
+        self,
+        database: AsyncIterator[bytes],
+        *,
+        revision: int,
+        cluster_id: str,
+        etcd_version: str,
+        manual: bool = False,
     ) -> Backup:
         """Store the stream of etcd's `Snapshot` RPC as a new backup.
 
@@ -112,11 +156,15 @@ class BackupService:
         options = self._options
         now = options.clock.now()
         backup_id = self._index.format.new_id(now, options.ids)
-        draft = chunks.BackupDraft(backup_id, now, revision, cluster_id, etcd_version)
+        draft = chunks.BackupDraft(backup_id, now, revision, cluster_id, etcd_version, manual)
+        index, recipients = self._index, options.recipients
+        if options.server and (secret := options.server.encrypting_secret(index.location.url)):
+            recipients = await asyncio.to_thread(recipients_of, [secret.secret])
+            draft = draft._replace(encryption_secret_id=secret.id)
         with self._protect_from_pruning(backup_id):
             try:
                 manifest = await chunks.create_backup(
-                    self._index, draft, database, options.compression, options.recipients
+                    index, draft, database, options.compression, recipients
                 )
             except DecubeError:
                 await self._require_backup_directory()  # it may be gone
@@ -217,26 +265,35 @@ class BackupService:
             finally:
                 await asyncio.to_thread(shutil.rmtree, scratch, ignore_errors=True)
 
-    async def prune(self) -> int:
+    async def remove(self, backup_id: str) -> None:
+        """Delete a backup. Raises `Invalid`, `NotFound`, and `Conflict` while it is in use."""
+        if self._in_use[backup_id]:
+            raise Conflict(f"backup {backup_id} is in use: try again later")
+        if not await self._index.delete(backup_id):
+            raise NotFound(f"this machine has no backup {backup_id}")
+
+    async def prune(self, cluster_id: str = "") -> int:
         """Delete expired backups, and the remains of unfinished ones; return their number.
 
         Backups that this process is reading stay until the next call. A damaged one displaces no
-        intact one. In earlier locations, those of other clusters stay: this one may be their copy.
+        intact one. Those of other clusters stay, because this one may be their copy: with a
+        `cluster_id` all others, and else those that are only in earlier locations.
         """
         options = self._options
         listed = await self._list_decube_backups()
         own = {backup.cluster_id for backup in listed if self._is_in_current_location(backup)}
+        own = {cluster_id} if cluster_id else own
         backups = [backup for backup in listed if backup.cluster_id in own]
+        has_room = await asyncio.to_thread(self._has_room_for, backups[:1])
         removed = len(await self._unfinished.remove_abandoned(lambda: set(self._in_use)))
-        expired_of = partial(
-            expired,
-            now=options.clock.now(),
+        for backup in expired(
+            backups,
+            options.clock.now(),
             count=options.retention_count,
             age_s=options.retention_age_s,
-        )
-        intact = [backup for backup in backups if backup.id not in self._damaged_ids]
-        damaged = [backup for backup in expired_of(backups) if backup.id in self._damaged_ids]
-        for backup in (*expired_of(intact), *damaged):
+            periods=options.retention_periods if has_room else Periods(),
+            damaged=self._damaged_ids,
+        ):
             try:
                 if not self._in_use[backup.id] and await self._index.delete(backup.id):
                     _log.info("an old backup was deleted", id=backup.id)
@@ -246,6 +303,21 @@ class BackupService:
                     _log.warning("an old backup stays", id=backup.id, error=error.message)
                 self._undeletable_ids.add(backup.id)
         return removed
+
+    def _has_room_for(self, backups: Sequence[Backup]) -> bool:
+        """Return whether more like these fit, so that older hours, days and weeks may stay."""
+        if (files := self._index.location.files) is not None:
+            with suppress(OSError):
+                return spare_bytes(files.path(self._index.root)) >= sum(
+                    b.size_bytes for b in backups
+                )
+        return True
+
+    def _load_keys(self, secret_id: str) -> DecryptionKeys | None:
+        if not secret_id:
+            return self._options.load_keys()
+        server = self._options.server
+        return ArchiveKeys(secrets=server.known_secrets() if server else ()).load(secret_id)
 
     async def _list_decube_backups(self) -> Sequence[Backup]:
         """Return DeCube's own backups that have a readable manifest, newest first."""
@@ -273,20 +345,20 @@ class BackupService:
         failed.details = {**error.details, "previous": previous}
         raise failed from error
 
-    def _stream_database(self, backup: Backup) -> AsyncGenerator[bytes, None]:
+    def _stream_database(self, backup: Backup) -> AsyncGenerator[bytes]:
         if backup.id == E2D_ID and self._e2d is not None:
             return self._e2d.database(backup)
         from decube.etcd_clusters.backups import chunks  # noqa: PLC0415 - zstd, as above
 
-        return chunks.read_database(self._index, backup, self._options.load_keys)
+        return chunks.read_database(self._index, backup, self._load_keys)
 
     async def _require_backup_directory(self) -> None:
         """Raise `Unavailable` if a directory does not exist: its disk may not be mounted."""
         location = self._index.location
-        if self._is_own or location.files is None:
+        if self.store.is_own or location.files is None:
             return
         try:
-            exists = await asyncio.to_thread(Path(location.url).is_dir)
+            exists = await asyncio.to_thread(directory_exists, Path(location.url))
         except OSError as error:
             raise translate_os_error("list", Path(location.url), error) from error
         if not exists:
@@ -336,6 +408,7 @@ class BackupService:
             checksum=manifest.database_checksum,
             location=earlier_url or self._current_url_of(manifest.id),
             verified=verified,
+            manual=manifest.manual,
         )
 
     @contextmanager
@@ -349,9 +422,14 @@ class BackupService:
             self._in_use += Counter()  # removes counts of 0
 
 
+def _unfinished_chunks(store: BackupStore, clock: Clock) -> UnfinishedChunks:
+    abandoned_after_s = ABANDONED_LOCALLY_AFTER_S if store.is_own else ABANDONED_AFTER_S
+    return UnfinishedChunks(store.index, clock, abandoned_after_s)
+
+
 def _remove_partial_downloads(file: Path) -> None:
     """Delete the partial files of a download that a killed manager left behind."""
-    if file.parent.is_dir():
+    if directory_exists(file.parent):
         for sibling in file.parent.iterdir():
             if sibling.name.startswith(f"{file.name}{PARTIAL}"):
                 sibling.unlink(missing_ok=True)

@@ -8,6 +8,7 @@ import msgspec
 from msgspec import Meta
 
 from decube.kit.durations import Duration, parse_duration
+from decube.kit.retention import COUNT_DEFAULT
 
 
 class BackupSettings(
@@ -38,10 +39,19 @@ class BackupSettings(
         ),
     ] = ""
     retention_count: Annotated[
-        int, Meta(description="Number of backups to keep, scheduled or manual.", ge=1)
-    ] = 10
+        int,
+        Meta(description="Number of the newest scheduled backups to keep. Manual ones stay.", ge=1),
+    ] = COUNT_DEFAULT
+    retention_periods: Annotated[
+        str,
+        Meta(
+            description="For how many hours, days, weeks and months the last scheduled backup of "
+            "each is kept as well, or `none`. `auto`: `hourly=24,daily=7,weekly=4`, unless "
+            "`retentionCount` is changed."
+        ),
+    ] = "auto"
     retention_age: Annotated[
-        Duration, Meta(description="Older backups are deleted. 0: no limit.")
+        Duration, Meta(description="Older scheduled backups are deleted. 0: no limit.")
     ] = Duration(0)
     verify_interval: Annotated[
         Duration,

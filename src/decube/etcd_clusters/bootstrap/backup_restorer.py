@@ -24,6 +24,7 @@ from decube.etcd_clusters.process.binary import Version
 from decube.etcd_clusters.process.options import InitialCluster
 from decube.kit.errors import Conflict, NotFound
 from decube.kit.files import replace_file_durably
+from decube.kit.presence import path_exists
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -131,7 +132,7 @@ class BackupRestorer:
         if backup.etcd_version:
             self._context.binaries.select_for_data(Version.parse(backup.etcd_version))
         database = self._database_path(backup.id)
-        if not await asyncio.to_thread(database.exists):
+        if not await asyncio.to_thread(path_exists, database):
             await self._backups.fetch(backup, database)
         return await asyncio.to_thread(_file_sha256, database)
 

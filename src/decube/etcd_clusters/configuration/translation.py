@@ -24,6 +24,7 @@ from decube.etcd_clusters.process.options import MemberOptions, Tuning
 from decube.kit.errors import Invalid
 from decube.kit.net.addresses import Address
 from decube.kit.net.local_addresses import default_route_host
+from decube.kit.presence import path_exists
 from decube.kit.text import decode, expand_home
 
 if TYPE_CHECKING:
@@ -137,7 +138,7 @@ def _etcd_credentials(file: ClusterFile) -> EtcdUser | None:
 def _backup_encryption_key(file: ClusterFile) -> bytes | None:
     """Return the backup encryption key derived from the CA's private key, if that is here."""
     path = expand_home(Path(file.ca_key))
-    return e2d_key(read_file(path)) if file.ca_key and path.exists() else None
+    return e2d_key(read_file(path)) if file.ca_key and path_exists(path) else None
 
 
 def _member_tls_files(file: ClusterFile) -> MemberTls | None:
@@ -218,7 +219,7 @@ def _ca_options(file: ClusterFile, addresses: Iterable[Address]) -> CaOptions | 
     return CaOptions(
         certificate=expand_home(Path(file.ca_cert)).absolute(),
         # The same `cluster.yaml` may be used on machines that lack the CA's key.
-        key=key if key is not None and key.exists() else None,
+        key=key if key is not None and path_exists(key) else None,
         hosts=tuple(dict.fromkeys(hosts)),
     )
 

@@ -172,7 +172,7 @@ class InstanceMetadata(IMDSFetcher):  # type: ignore[misc]  # botocore has no ty
         try:
             token = self._fetch_metadata_token()
             return str(self._get_request(f"latest/meta-data/{path}", None, token).text)
-        except (self._RETRIES_EXCEEDED_ERROR_CLS, exceptions.MetadataRetrievalError):
+        except self._RETRIES_EXCEEDED_ERROR_CLS, exceptions.MetadataRetrievalError:
             return None
 
 

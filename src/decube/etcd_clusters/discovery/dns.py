@@ -5,7 +5,7 @@ Each lookup uses a new resolver, because a resolver caches records for its lifet
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from aiodns import DNSResolver
 from aiodns.error import ARES_EBADNAME, ARES_ENODATA, DNSError
@@ -25,8 +25,6 @@ _TRY_S: Final = 2.0
 _TRIES: Final = 2
 # ARES_AI_NOSORT. To sort, c-ares opens a socket for each address that it found.
 _NO_SORT: Final = 1 << 7
-
-ResultT = TypeVar("ResultT")
 
 
 def open_records(settings: DiscoverySettings, port: int) -> AddressRecords | ServiceRecords:
@@ -82,7 +80,7 @@ class _DnsNameQuery:
         self._name = name
         self._server = server
 
-    async def resolve(
+    async def resolve[ResultT](
         self, send: Callable[[DNSResolver, str], Awaitable[ResultT]]
     ) -> ResultT | None:
         """Run a query for the name. Return None if the name exists, but has no such records."""

@@ -6,7 +6,7 @@ any of them forwards to the leader.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from decube.etcd_clusters.etcd_api.gateway import Gateway, GatewayTarget, stream_database
 from decube.etcd_clusters.etcd_api.messages import (
@@ -24,8 +24,6 @@ from decube.kit.errors import Unauthenticated, Unavailable
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 
-
-Result = TypeVar("Result")
 
 CALL_S_MAX: Final = 5.0
 # A member serves its own status from memory.
@@ -50,7 +48,7 @@ class EtcdGatewayClient:
         self._user = user
         self._token = ""
 
-    async def call(
+    async def call[Result](
         self,
         url: str,
         path: str,
@@ -149,7 +147,9 @@ class EtcdGatewayClient:
         return stream_database(self._gateway, target)
 
 
-async def first_response(urls: Sequence[str], call: Callable[[str], Awaitable[Result]]) -> Result:
+async def first_response[Result](
+    urls: Sequence[str], call: Callable[[str], Awaitable[Result]]
+) -> Result:
     """Call the members at some URLs in turn, and return the first response.
 
     Raises the last `Unavailable` if none can be reached.

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 import threading
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import urlsplit
 
 import msgspec
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator, Mapping
     from pathlib import Path
 
-Result = TypeVar("Result")
 
 OK: Final = 200
 # The error types of gRPC status codes.
@@ -60,6 +59,18 @@ class TlsFailure(Unavailable):
     """A member accepts connections, but TLS with it fails."""
 
 
+class UntrustedCertificate(TlsFailure):
+    """The CAs of this manager reject a member's certificate."""
+
+
+class MemberTimeout(Unavailable):
+    """A member does not respond in time, or says that its request has timed out."""
+
+
+class ClusterUnhealthy(Unavailable):
+    """etcd rejects a change of its members, because they have not been connected for long."""
+
+
 class GatewayTarget(NamedTuple):
     """The destination of a call: a member's client URL, the path, timeout and auth token."""
 
@@ -75,7 +86,7 @@ class Gateway:
     def __init__(self, tls: ClientTls | None = None) -> None:
         self._tls = tls
 
-    async def call(
+    async def call[Result](
         self,
         target: GatewayTarget,
         request: Mapping[str, object] | None,
@@ -125,7 +136,7 @@ def send(
     return connection.request(method, target.path, body or b"", headers)
 
 
-def decode(url: str, content: bytes, response_type: type[Result]) -> Result:
+def decode[Result](url: str, content: bytes, response_type: type[Result]) -> Result:
     """Decode a JSON response. Raises `Unavailable` if it is malformed."""
     try:
         return msgspec.json.decode(content, type=response_type, strict=False)
@@ -149,13 +160,23 @@ def error_from_status(url: str, error: GatewayError) -> DecubeError:
         error_type = Unauthenticated
     elif message.endswith("not supported for learner"):
         error_type = Unavailable  # Another member can respond, as for etcd's own client.
+    elif error_type is Unavailable and "unhealthy" in message:
+        error_type = ClusterUnhealthy
+    elif error_type is Unavailable and "timed out" in message:
+        error_type = MemberTimeout
     return error_type(f"{url}: {message}", said=message)
 
 
 def unreachable(url: str, error: Exception) -> Unavailable:
     """Return the `Unavailable` error for a member that could not be reached."""
     reason = getattr(error, "strerror", None) or str(error) or type(error).__name__
-    kind = TlsFailure if isinstance(error, ssl.SSLError) else Unavailable
+    kind = Unavailable
+    if isinstance(error, ssl.SSLCertVerificationError):
+        kind = UntrustedCertificate
+    elif isinstance(error, ssl.SSLError):
+        kind = TlsFailure
+    elif isinstance(error, TimeoutError):
+        kind = MemberTimeout
     return kind(f"cannot reach {url}: {reason.lower()}", unreachable=True)
 
 

@@ -18,6 +18,7 @@ from decube.etcd_clusters.machine.state_file import ManagerStateFile, SelectedBi
 from decube.etcd_clusters.process.binary import EtcdBinary, Version, find_binary
 from decube.kit.errors import Conflict, DecubeError, NotFound
 from decube.kit.files import file_signature
+from decube.kit.presence import directory_exists, file_exists
 from decube.kit.text import expand_home
 
 if TYPE_CHECKING:
@@ -141,12 +142,12 @@ def _candidate_binary_paths(search_paths: Sequence[str]) -> list[Path]:
     candidates: set[Path] = set()
     for pattern in search_paths:
         path = expand_home(Path(pattern))
-        if path.is_dir():
+        if directory_exists(path):
             files = (*path.iterdir(), *path.glob("*/etcd"))
             candidates.update(file for file in files if _NAMES.fullmatch(file.name))
         else:
             candidates.update(map(Path, glob.iglob(str(path))))  # noqa: PTH207 - an absolute pattern
-    return sorted(file for file in candidates if file.is_file())[:_BINARIES_MAX]
+    return sorted(file for file in candidates if file_exists(file))[:_BINARIES_MAX]
 
 
 def _version_sort_key(binary: EtcdBinary) -> tuple[object, str]:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.files import sync_directory
+from decube.kit.presence import path_exists
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -75,7 +76,7 @@ class MemberDisk:
         moved = None
         # The WAL first: without it, the rest does not count as data.
         for path in (self._wal, self.member):
-            if path is not None and path.exists():
+            if path is not None and path_exists(path):
                 moved = path.with_name(f"{path.name}.{timestamp}.{reason}")
                 path.rename(moved)
                 sync_directory(path.parent)

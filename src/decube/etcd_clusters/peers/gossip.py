@@ -8,15 +8,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
-from typing import Literal, ParamSpec, Self, TypeVar
+from typing import Literal, Self
 
 import msgspec
 
 from decube import _native
 from decube.store.embedded.errors import translate
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class GossipOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -121,7 +118,7 @@ class Gossip:
         self._changed.set()
 
 
-def _call_native(call: Callable[P, T], *arguments: P.args, **keywords: P.kwargs) -> T:
+def _call_native[**P, T](call: Callable[P, T], *arguments: P.args, **keywords: P.kwargs) -> T:
     try:
         return call(*arguments, **keywords)
     except _native.StoreError as error:

@@ -104,7 +104,7 @@ class MemberMetadata(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     last_verified: str = ""
     # On the leader's machine: why backups cannot be created or verified.
     backup_problem: str = ""
-    # The IP addresses of its interfaces. None from a release that does not publish them.
+    # The IP addresses of its interfaces. None if they are unknown.
     hosts: tuple[str, ...] | None = None
     # The gossip addresses from its last successful discovery, each with its aliases.
     discovered: dict[str, tuple[str, ...]] = {}

@@ -28,6 +28,7 @@ from decube.etcd_clusters.etcd_api.gateway import ClientTls
 from decube.etcd_clusters.process.options import TlsFiles
 from decube.kit.errors import Invalid, NotFound, system_reason
 from decube.kit.files import replace_file
+from decube.kit.presence import path_exists
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -66,7 +67,7 @@ def create_ca(directory: Path, now: datetime) -> CertificateFiles:
 
     files = files_of(directory, "ca")
     for path in files:
-        if path.exists():
+        if path_exists(path):
             raise Conflict(f"{path} exists already: all certificates would have to be replaced")
     _write_key_pair(files, create_root_ca("etcd", Validity(now, CA_VALIDITY)))
     return files
@@ -83,8 +84,8 @@ def derive_authority(directory: Path, secrets: Sequence[str]) -> CertificateFile
     derived = [derive_root_ca(_DERIVED_CA, secret.strip()) for secret in secrets]
     desired = PemKeyPair(b"".join(ca.certificate for ca in derived), derived[0].private_key)
     files = files_of(directory, "ca")
-    if not files.certificate.exists() or files.certificate.read_bytes() != desired.certificate:
-        if not files.key.exists() or files.key.read_bytes() != desired.private_key:
+    if not path_exists(files.certificate) or files.certificate.read_bytes() != desired.certificate:
+        if not path_exists(files.key) or files.key.read_bytes() != desired.private_key:
             # Delete first, so that after a power failure the next start repeats this.
             _delete_private_keys(directory)
         _write_key_pair(files, desired)
@@ -149,7 +150,7 @@ def _load_existing_key(path: Path) -> CertificateIssuerPrivateKeyTypes | None:
 
     try:
         key = read_private_key(path.read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return key if isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey) else None
 
@@ -173,7 +174,7 @@ def _subject_alt_names(path: Path) -> Sequence[str]:
 
     try:
         return certificate_info(read_certificates(path.read_bytes())[0]).names
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ()
 
 
@@ -191,7 +192,7 @@ def _is_certificate_current(
     try:
         certificate = read_certificates(files.certificate.read_bytes())[0]
         key = read_private_key(files.key.read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     facts = certificate_info(certificate)
     # No certificate outlives its CA, so a renewal would gain nothing.
@@ -210,7 +211,7 @@ def _is_issued_by(certificate: x509.Certificate, ca: x509.Certificate) -> bool:
 
     try:
         certificate.verify_directly_issued_by(ca)
-    except (InvalidSignature, ValueError, TypeError):
+    except InvalidSignature, ValueError, TypeError:
         return False
     return True
 

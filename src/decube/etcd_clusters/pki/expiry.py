@@ -15,5 +15,5 @@ def expiry_of(path: Path) -> datetime | None:
     """Return the expiry of the first certificate in a PEM file, None if there is none."""
     try:
         return summarize_certificate(path.read_bytes()).validity.not_after
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None

@@ -19,6 +19,7 @@ from decube.etcd_clusters.pki.issuer import IssueRequest, IssueResponse
 from decube.etcd_clusters.process.child_process import run
 from decube.kit.errors import Invalid
 from decube.kit.files import FileSignature, file_signature
+from decube.kit.presence import path_exists
 from decube.kit.process.installed_package import installed_package
 from decube.kit.process.interpreter import python_command
 
@@ -71,7 +72,7 @@ class CertificateRenewer:
                 await self._renew_certificates(self._ca)
 
     def _missing_certificate_files(self, ca: CaOptions) -> list[Path]:
-        return [path for path in self._certificate_paths(ca) if not path.exists()]
+        return [path for path in self._certificate_paths(ca) if not path_exists(path)]
 
     async def _renew_certificates(self, ca: CaOptions) -> None:
         problem, self._renewed_at = "", self._clock.now()

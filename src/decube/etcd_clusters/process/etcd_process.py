@@ -99,7 +99,7 @@ class EtcdProcess:
                 # A manager that was killed while it copied the data has left it stopped.
                 os.kill(record.pid, signal.SIGCONT)
                 return cls(record, None)
-        except (OSError, msgspec.DecodeError):
+        except OSError, msgspec.DecodeError:
             pass
         return None
 

@@ -8,6 +8,8 @@ from typing import Literal
 
 import msgspec
 
+from decube.kit.presence import path_exists
+
 
 class TlsFiles(msgspec.Struct, frozen=True, kw_only=True):
     """The TLS files of one etcd port. etcd reloads the certificate for each connection."""
@@ -77,7 +79,7 @@ def trusted_ca_hash(member: MemberOptions) -> str:
     files = {tls.ca_file for tls in (member.client_tls, member.peer_tls) if tls and tls.ca_file}
     if not files:
         return ""
-    content = b"".join(path.read_bytes() for path in files if path.exists())
+    content = b"".join(path.read_bytes() for path in files if path_exists(path))
     # Their order does not matter.
     certificates = sorted({pem.strip() for pem in content.split(b"-----END CERTIFICATE-----")})
     return hashlib.sha256(b"".join(certificates)).hexdigest()

@@ -12,7 +12,8 @@ from weakref import WeakValueDictionary
 import structlog
 
 from decube.images.server.directory import COPY, FOLDER, blob_key
-from decube.kit.errors import DecubeError, Unavailable
+from decube.kit.disk_reserve import NoSpace, SpaceClaim
+from decube.kit.errors import DecubeError, Invalid, NotFound, Unavailable
 from decube.kit.tasks import cancel_and_wait
 
 if TYPE_CHECKING:
@@ -77,16 +78,31 @@ class ImageCopies:
 
     async def _fetch_blob(self, uid: str, digest: str, size: int) -> None:
         directory, key = self._directory, blob_key(uid, digest)
-        directory.require_room(size)
-        for peer in self.peers():
-            directory.delete(key + COPY, if_older_than=math.inf)
-            with suppress(DecubeError):
-                for offset in range(0, size or 1, _READ_BYTES):
-                    chunk = await peer.read(key, offset, min(_READ_BYTES, size - offset))
-                    await asyncio.to_thread(directory.append, uid, digest, COPY, chunk)
-                await asyncio.to_thread(directory.complete, uid, digest, COPY)
-                return
-        raise Unavailable(f"no running server has an intact copy of the blob {digest}")
+        failure = f"no running server has an intact copy of the blob {digest}"
+        async with directory.claim_space(size) as claim:
+            for peer in self.peers():
+                try:
+                    return await claim.guard(self._copy_blob(peer, uid, digest, size, claim))
+                except NoSpace:
+                    raise
+                except NotFound, Invalid:
+                    continue
+                except DecubeError as error:  # That copy may well be intact.
+                    failure = f"cannot copy the blob {digest} from another server: {error.message}"
+                finally:
+                    directory.delete(key + COPY, if_older_than=math.inf)
+        raise Unavailable(failure)
+
+    async def _copy_blob(
+        self, peer: Peer, uid: str, digest: str, size: int, claim: SpaceClaim
+    ) -> None:
+        directory, key = self._directory, blob_key(uid, digest)
+        directory.delete(key + COPY, if_older_than=math.inf)
+        for offset in range(0, size or 1, _READ_BYTES):
+            chunk = await peer.read(key, offset, min(_READ_BYTES, size - offset))
+            await asyncio.to_thread(directory.append, uid, digest, COPY, chunk)
+            claim.release(len(chunk))
+        await asyncio.to_thread(directory.complete, uid, digest, COPY)
 
     async def distribute(self, record: ImageRecord, *, is_stored: bool) -> int:
         """Ask all servers to fetch an image, until there are enough copies. Raises `Unavailable`.
@@ -160,8 +176,13 @@ class ImageCopies:
             yield chunk
 
     async def _read_from_any_peer(self, key: str, offset: int, length: int) -> bytes:
+        failure = "no running server has this image: push it again"
         for peer in self.peers():
-            with suppress(DecubeError):
+            try:
                 if len(chunk := await peer.read(key, offset, length)) == length:
                     return chunk
-        raise Unavailable("no running server has this image: push it again")
+            except NotFound:
+                continue
+            except DecubeError as error:
+                failure = f"cannot read the image from another server: {error.message}"
+        raise Unavailable(failure)

@@ -13,26 +13,24 @@ from __future__ import annotations
 import hashlib
 import os
 import re
-import shutil
-from contextlib import contextmanager, suppress
+from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from decube.images.types import ImageRecord
+from decube.kit.disk_reserve import SpaceClaim, claim_space
 from decube.kit.errors import Invalid, Unavailable, system_reason
 from decube.kit.files import replace_file_durably, sync_directory
+from decube.kit.presence import directory_exists
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import AsyncIterator, Iterator
     from pathlib import Path
 
 FOLDER: Final = "images"
 UPLOAD, COPY, RECORD = ".upload", ".copy", ".json"
-_FREE_BYTES_MIN: Final = 1 << 30
-"""The store is usually on the same disk."""
-_EVICTION_FRACTION, _EVICTION_BYTES_MAX = 0.10, 10 << 30
-"""With less free space, an agent on the same disk evicts the pods of all namespaces."""
+_REMEDY: Final = "remove images or backups, or enlarge that disk"
 _OWN_FILE: Final = re.compile(r"[0-9a-f]{64}(\..+)?")
 
 
@@ -90,16 +88,17 @@ class ImageDirectory:
                     found[f"{FOLDER}/{file.parent.name}/{file.name}"] = file.stat()
         return found
 
-    def require_room(self, size_bytes: int) -> None:
-        """Raise unless the disk has room for this much, and then still for the store and pods."""
-        with _translate_errors():
-            disk = shutil.disk_usage(self._data)
-        kept_bytes = _FREE_BYTES_MIN + min(disk.total * _EVICTION_FRACTION, _EVICTION_BYTES_MAX)
-        if disk.free < size_bytes + kept_bytes:
-            raise Unavailable(
-                f"the server's disk has no room for {size_bytes} more bytes of images: it keeps "
-                f"{kept_bytes / (1 << 30):.1f} GiB free for the store and for pods"
-            )
+    @asynccontextmanager
+    async def claim_space(self, size_bytes: int) -> AsyncIterator[SpaceClaim]:
+        """Hold room beyond the disk's reserve during a block. Raises `NoSpace`."""
+        folder = self._data / FOLDER
+        async with claim_space(folder, "the image", size_bytes, remedy=_REMEDY) as claim:
+            yield claim
+
+    async def ensure_room(self, size_bytes: int) -> None:
+        """Raise `NoSpace` unless the disk has room for this much beyond its reserve."""
+        async with self.claim_space(size_bytes):
+            pass
 
     def append(self, uid: str, digest: str, suffix: str, chunk: bytes) -> None:
         """Add to an incomplete blob."""
@@ -141,7 +140,7 @@ class ImageDirectory:
             for file in (self._data / FOLDER).glob(f"*/*{RECORD}"):
                 try:
                     records.append(msgspec.json.decode(file.read_bytes(), type=ImageRecord))
-                except (OSError, ValueError):
+                except OSError, ValueError:
                     damaged.add(file.parent.name)
         return records, damaged
 
@@ -153,6 +152,6 @@ class ImageDirectory:
 
     def _ensure_folder(self, uid: str) -> None:
         for folder in (self._data / FOLDER, self._data / FOLDER / uid):
-            if not folder.is_dir():
+            if not directory_exists(folder):
                 folder.mkdir(mode=0o700, exist_ok=True)
                 sync_directory(folder.parent)

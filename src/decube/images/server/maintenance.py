@@ -1,7 +1,7 @@
 """Keeps a server's directory in step with the store, and collects unused images.
 
-Only a row that says "removed" deletes an image. If a row is absent, or older than the server's
-saved record, the store has gone back in time: the row is written again, and marked as recovered.
+Only a row that says "removed" deletes an image. If a row is absent, damaged, or older than the
+server's saved record, as after a restore of the store, it is written again and marked as recovered.
 The image's workloads may have been lost too, so it is not collected until one names it again.
 """
 
@@ -71,7 +71,7 @@ class ImageMaintenance:
         for record in saved:
             row = rows.get(_identity(record))
             if row is None or row.record.updated_at < record.updated_at:
-                image = StoredImage(record, row.revision if row else 0)
+                image = StoredImage(record, row.row if row else None)
                 await service.records.update(image, is_recovered=True)
                 current[_identity(record)] = record
         live = [record for record in current.values() if not record.is_removed]
@@ -122,8 +122,10 @@ class ImageMaintenance:
                     await records.delete(image)
             elif versions.get(_identity(record)) != record.updated_at:
                 continue  # `synchronize` has yet to see this version, which may be a restored one.
-            elif record.digest in users[record.namespace]:
+            elif record.digest in users[record.namespace].by_digest:
                 await records.update(image, used_at=now, is_recovered=False, is_unused=False)
+            elif users[record.namespace].unreadable:
+                await records.update(image, used_at=now, is_unused=False)
             elif not record.is_unused:
                 # The time starts now, also if no server has run for longer than that.
                 await records.update(image, used_at=now, is_unused=True)
@@ -170,7 +172,8 @@ def _image_problem(record: ImageRecord, reason: str, message: str) -> Problem:
         severity="error" if reason == "ImageMissing" else "warning",
         reason=reason,
         message=message,
-        next_step="start the other servers, or push it again; see `decube manual images#copies`",
+        next_step="start the other servers, restore a backup, or push it again; see "
+        "`decube manual images#copies`",
     )
 
 

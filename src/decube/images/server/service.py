@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import zlib
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -12,11 +13,13 @@ from decube.images.server.copies import ImageCopies
 from decube.images.server.directory import UPLOAD, ImageDirectory, blob_key, digest_of
 from decube.images.server.manifests import ImageConfig
 from decube.images.server.records import ImageRecords, StoredImage
+from decube.images.server.users import ImageUsers, find_image_users
 from decube.images.types import CHUNK_BYTES, ImageRecord, ImageSummary, PushRequest, PushResponse
 from decube.kit.errors import Conflict, Invalid, NotFound, TooLarge, Unavailable
+from decube.store.table import RowDamaged
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+    from collections.abc import Awaitable, Callable, Collection, Sequence
     from pathlib import Path
 
     from decube.images.server.copies import Peer
@@ -29,18 +32,6 @@ _COPIES_MIN: Final = 2
 _FILES_MAX: Final = 10_000
 """For each namespace. An image has three, besides its layers."""
 _WRITE_ATTEMPTS: Final = 5
-_UNSEARCHED_RESOURCES: Final = ("events", "secrets")
-"""Events only report the past, and Secrets are encrypted."""
-_JOB_PREFIXES: Final = dict.fromkeys(
-    (
-        "/decube/jobs/",
-        "/decube/job-revisions/",
-        "/decube/job-scripts/",
-        "/decube/runs/",
-        "/decube/finished-runs/",
-    ),
-    "a job or one of its runs",
-)
 
 
 class ImageLimits(NamedTuple):
@@ -53,7 +44,7 @@ class ImageLimits(NamedTuple):
 
 
 class ImageCluster(NamedTuple):
-    """What images need of the cluster. `refresh_peers` brings `peers` up to date."""
+    """What images need of the cluster. `store` decrypts Secrets, `refresh_peers` renews `peers`."""
 
     store: Store
     peers: Callable[[], Sequence[Peer]]
@@ -141,11 +132,12 @@ class ImageService:
     async def _store(self, record: ImageRecord) -> ImageRecord:
         for _ in range(_WRITE_ATTEMPTS):
             image = StoredImage(record)
-            if previous := await self.records.get(record.namespace_uid, record.digest):
-                image = previous.replaced_by(record)
+            with suppress(RowDamaged):  # The push replaces it.
+                if previous := await self.records.get(record.namespace_uid, record.digest):
+                    image = previous.replaced_by(record)
             if stored := await self.records.update(image):
                 return stored
-        raise Unavailable(f"the record of the image {record.digest} is damaged or keeps changing")
+        raise Unavailable(f"the record of the image {record.digest} keeps changing")
 
     async def get(self, namespace: Namespace, digest: str) -> StoredImage:
         """Return an image of a namespace."""
@@ -166,7 +158,7 @@ class ImageService:
     async def remove(self, namespace: Namespace, digest: str) -> None:
         """Remove an image that no object names."""
         image = await self.get(namespace, digest)
-        if user := (await self.find_users(namespace.name)).get(digest):
+        if user := (await self.find_users(namespace.name)).of(digest):
             raise Conflict(
                 f"the image {image.record.name}@{digest} is needed by {user}: change or delete "
                 "that first"
@@ -175,14 +167,9 @@ class ImageService:
             raise Conflict(f"the image {digest} has just been pushed or used: try again")
         self.removed.set()
 
-    async def find_users(self, namespace: str) -> Mapping[str, str]:
-        """Return an object that names it for each digest that is in use in a namespace."""
-        kinds = {
-            f"{kind.key_prefix}{namespace}/": f"the {kind.kind} {{name}}"
-            for kind in self._cluster.kinds()
-            if kind.is_namespaced and kind.resource not in _UNSEARCHED_RESOURCES
-        }
-        return await self.records.find_users(namespace, _JOB_PREFIXES | kinds)
+    async def find_users(self, namespace: str) -> ImageUsers:
+        """Return what needs the images of a namespace."""
+        return await find_image_users(self._cluster.store, self._cluster.kinds(), namespace)
 
     def _require_allowed_size(self, size_bytes: int) -> None:
         if size_bytes > (limit := self.limits.image_bytes_max):
@@ -214,7 +201,7 @@ class ImageService:
                 "orchestrator.image_cluster_quota_bytes",
                 limit_bytes=quota,
             )
-        self.directory.require_room(size_bytes)
+        await self.directory.ensure_room(size_bytes)
 
 
 def _decompress(compressed: bytes, bytes_max: int) -> bytes:

@@ -19,12 +19,12 @@ from decube.jobs.executor.servers import ServerTracker
 from decube.kit.errors import DecubeError, Internal
 from decube.kit.http.messages import is_success
 from decube.kit.net.unix_sockets import OWNER_SOCKET
-from decube.machine_plans import PLAN_PATH
-from decube.machine_plans.types import Assignment
+from decube.machine_updates import PLAN_PATH
+from decube.machine_updates.types import Assignment
 
 if TYPE_CHECKING:
     from decube.installation.layout import Installation, Layout, Role
-    from decube.machine_plans.types import ReleaseFile, Report
+    from decube.machine_updates.types import ReleaseFile, Report
 
 TIMEOUT_S: Final = 15.0
 _PREFERENCE: Final[tuple[Role, ...]] = ("node", "executor", "server")

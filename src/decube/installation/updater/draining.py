@@ -1,4 +1,4 @@
-"""Cordons and drains this machine's node, with the node's own certificate.
+"""Cordons this machine's node for a reboot, and asks for its drain, with the node's certificate.
 
 The annotation `decube.io/cordoned-for-reboot` is written with the cordon, in one patch. So it is
 certain, also after a crash, that no cordon of an operator is removed.
@@ -6,80 +6,51 @@ certain, also after a crash, that no cordon of an operator is removed.
 
 from __future__ import annotations
 
-from http import HTTPStatus
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
-from decube.client.http_client import Request
-from decube.client.kubernetes.errors import TRANSIENT_ERRORS, error_from_response
-from decube.kit.errors import Conflict, Invalid, NotFound
+from decube.client.kubernetes.errors import TRANSIENT_ERRORS
+from decube.drains.client import request_drain, request_preview
+from decube.drains.preview import list_pods
+from decube.drains.steps import require_cordon
+from decube.drains.types import DrainRequest
+from decube.kit.errors import Conflict, DecubeError, Invalid
 from decube.kit.text import join_abbreviated
-from decube.kube.kinds import NODES, PODS
-from decube.kube.metadata import (
-    annotations_of,
-    controller_of,
-    is_terminating,
-    name_of,
-    namespace_of,
-    uid_of,
-)
-from decube.kube.pods import MIRROR_ANNOTATION, has_no_containers, is_ready, is_terminal
-from decube.model.recovery import decode_object
+from decube.kube.drain.selection import DrainRules
+from decube.kube.kinds import NODES
+from decube.kube.metadata import annotations_of, key_of
+from decube.kube.pods import is_ready, is_terminal
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.kube.api import Pod
-    from decube.machine_plans.types import Work
+    from decube.drains.client import StartedDrain
+    from decube.machine_updates.types import Work
 
 CORDON_ANNOTATION: Final = "decube.io/cordoned-for-reboot"
 _NAMES_MAX: Final = 5
 
 
-def plan_evictions(pods: Iterable[Pod], work: Work) -> tuple[list[Pod], list[Pod]]:
-    """Return the pods to evict, and those of Jobs that may finish first.
+class RebootDrain:
+    """The node's steps around a reboot. Those with a result return what they wait for, or ""."""
 
-    Raises `Invalid` if a pod would lose data, or not return, and `work` does not allow that.
-    """
-    evicted, awaited, blocked = list["Pod"](), list["Pod"](), dict[str, list[str]]()
-    for pod in pods:
-        kind = controller["kind"] if (controller := controller_of(pod)) else ""
-        is_bound = kind == "DaemonSet" or MIRROR_ANNOTATION in annotations_of(pod)
-        if is_bound or is_terminal(pod) or has_no_containers(pod):
-            continue
-        if kind == "Job" and not work.force:
-            awaited.append(pod)
-            continue
-        evicted.append(pod)
-        if is_terminating(pod):
-            continue
-        if not (kind or work.force):
-            blocked.setdefault("--force", []).append(_label(pod))
-        has_data = any("emptyDir" in volume for volume in pod["spec"].get("volumes") or ())
-        if has_data and not work.delete_emptydir_data:
-            blocked.setdefault("--delete-emptydir-data", []).append(_label(pod))
-    if blocked:
-        needs = (f"{key} for {join_abbreviated(pods, _NAMES_MAX)}" for key, pods in blocked.items())
-        raise Invalid(f"its drain needs {' and '.join(needs)}")
-    return evicted, awaited
-
-
-def _label(pod: Pod) -> str:
-    return f"{namespace_of(pod)}/{name_of(pod)}"
-
-
-class NodeDrain:
-    """The steps of a drain. Each can be repeated, and returns what it waits for, or ""."""
-
-    def __init__(self, api: KubernetesClient, name: str) -> None:
+    def __init__(self, api: KubernetesClient, name: str, work: Work) -> None:
         self._api = api
         self._name = name
+        rules = DrainRules(
+            ignore_daemonsets=True,
+            delete_emptydir_data=work.delete_emptydir_data,
+            force=work.force,
+            wait_for_jobs=not work.force,
+        )
+        # The leader must not cordon: it could do so after this updater has given up.
+        self._request = DrainRequest(rules=rules, timeout_s=work.timeout_s, cordon=False)
+        self._started: StartedDrain | None = None
 
-    async def list_pods(self) -> list[Pod]:
-        """Return the pods of the node. Raises `DecubeError`."""
-        return (await self._api.list(PODS, {"fieldSelector": f"spec.nodeName={self._name}"}))[0]
+    async def check(self) -> None:
+        """Raise `Invalid` if a pod would block the drain, and the errors of the API."""
+        preview = await request_preview(self._api, self._name, self._request)
+        if preview.missing_options:
+            raise Invalid(f"its drain needs {preview.missing_options}")
 
     async def set_cordon(self, *, is_cordoned: bool) -> str:
         """Cordon the node unless it is, or remove a cordon that this class has set."""
@@ -99,41 +70,38 @@ class NodeDrain:
             return f"cannot {'cordon' if is_cordoned else 'uncordon'} the node: {error.message}"
         return ""
 
-    async def evict(self, work: Work) -> str:
-        """Evict the pods that their budgets allow. Raises `DecubeError` if waiting cannot help."""
+    async def advance(self) -> str:
+        """Start the drain, or ask how far it is. Raises `DecubeError` if waiting cannot help."""
+        if self._started is None and (blocker := await self.set_cordon(is_cordoned=True)):
+            return blocker
         try:
-            evicted, awaited = plan_evictions(await self.list_pods(), work)
-            waits = [await self._evict_pod(pod) for pod in evicted]
+            if self._started is None:
+                self._started = await request_drain(self._api, self._name, self._request)
+            if self._started.record.is_active:
+                await self._started.read_next()
+            # Pods could also return after the drain, while the executor's jobs finish.
+            await require_cordon(self._api, self._name)
         except TRANSIENT_ERRORS as error:
             return f"cannot drain the node: {error.message}"
-        waits += [f"pod {_label(pod)} of a Job still runs (--force evicts it)" for pod in awaited]
-        return join_abbreviated(sorted(waits, key=lambda wait: wait.endswith("stopping")), 3, "; ")
+        record = self._started.record
+        if record.is_active:
+            pods = record.progress.describe_remaining_pods() or "the drain has not ended"
+            has_jobs = bool(record.progress.pods_in("Running"))
+            return f"{pods} (--force does not wait for Jobs)" if has_jobs else pods
+        record.require_success()
+        return ""
 
-    async def _evict_pod(self, pod: Pod) -> str:
-        stopping = f"pod {_label(pod)} is stopping"
-        if is_terminating(pod):
-            return stopping
-        eviction = {
-            "apiVersion": "policy/v1",
-            "kind": "Eviction",
-            "metadata": {"name": name_of(pod), "namespace": namespace_of(pod)},
-            "deleteOptions": {"preconditions": {"uid": uid_of(pod)}},
-        }
-        path = PODS.path(namespace_of(pod), name_of(pod), "eviction")
-        response = await self._api.send(Request("POST", path, msgspec.json.encode(eviction)))
-        if response.status < HTTPStatus.BAD_REQUEST:
-            return stopping
-        error = error_from_response(response.status, response.body)
-        if isinstance(error, NotFound | Conflict):
-            return stopping
-        causes = (decode_object(response.body).get("details") or {}).get("causes") or [{}]
-        return f"pod {_label(pod)} cannot be evicted: {causes[0].get('message', error.message)}"
+    async def cancel(self) -> None:
+        """End an unfinished drain. If no server responds, the uncordon or its timeout does."""
+        if self._started is not None:
+            with suppress(DecubeError):
+                await self._started.cancel()
 
     async def find_starting_pods(self) -> str:
         """Name the pods that are not ready yet, such as those that waited for a local volume."""
         try:
-            pods = await self.list_pods()
+            pods = await list_pods(self._api, self._name)
         except TRANSIENT_ERRORS as error:
             return error.message
-        names = [_label(pod) for pod in pods if not (is_terminal(pod) or is_ready(pod))]
+        names = ["/".join(key_of(pod)) for pod in pods if not (is_terminal(pod) or is_ready(pod))]
         return f"pods are starting: {join_abbreviated(names, _NAMES_MAX)}" if names else ""

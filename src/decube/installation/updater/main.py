@@ -15,14 +15,15 @@ from decube.installation.steps import require_root
 from decube.installation.updater.connection import ClusterConnection
 from decube.installation.updater.state import CLOCK, POLL_S, Context, read_state
 from decube.kit.errors import DecubeError, Invalid, system_reason
+from decube.kit.presence import path_exists
 from decube.kit.release import running_release
 from decube.kit.version import product_version
-from decube.machine_plans.types import MESSAGE_LENGTH_MAX, Report
+from decube.machine_updates.types import MESSAGE_LENGTH_MAX, Report
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.machine_plans.types import Assignment, Order, Result
+    from decube.machine_updates.types import Assignment, Order, Result
 
 _IDLE_POLL_S: Final = 5.0
 
@@ -98,7 +99,7 @@ class _Updater:
         if assignment.is_running:
             self._has_seen_plan = True
             return True
-        if (context.layout.updater_data / "download").exists():
+        if path_exists(context.layout.updater_data / "download"):
             from decube.installation.updater import upgrading  # noqa: PLC0415 - see `_run_step`
 
             upgrading.remove_downloads(context.layout)

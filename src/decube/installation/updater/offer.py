@@ -9,7 +9,8 @@ from decube.installation import minisign
 from decube.installation.upgrade.archive import read_archive_manifest
 from decube.installation.upgrade.verification import CHECKSUMS, SIGNATURE, check_digest
 from decube.kit.errors import Invalid, system_reason
-from decube.machine_plans.types import FILE_BYTES_MAX, FILES_MAX, LISTING_BYTES_MAX, ReleaseFile
+from decube.kit.presence import file_exists, path_exists
+from decube.machine_updates.types import FILE_BYTES_MAX, FILES_MAX, LISTING_BYTES_MAX, ReleaseFile
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
 
 _SIGN: Final = (
     f"download {CHECKSUMS} and {SIGNATURE} into its directory, or sign it yourself with "
-    "--sign-key; see `decube manual all-machines`"
+    "--sign-key; see `decube manual upgrade#let-machines-take-part`"
 )
 
 
@@ -37,15 +38,15 @@ def describe_files(paths: Sequence[Path], sign_key: Path | None) -> tuple[Releas
 
 
 def _describe(path: Path, sign_key: Path | None) -> tuple[str, ReleaseFile]:
-    if not path.is_file():
+    if not file_exists(path):
         raise Invalid(f"{path} is not a file", hint="--all needs the .tar.gz or the .deb")
     if (size_bytes := path.stat().st_size) > FILE_BYTES_MAX:
         raise Invalid(f"{path} is larger than {FILE_BYTES_MAX >> 30} GiB", field="file")
     listing, signed = path.with_name(CHECKSUMS), path.with_name(SIGNATURE)
-    if sign_key is None and not (listing.exists() and signed.exists()):
+    if sign_key is None and not (path_exists(listing) and path_exists(signed)):
         raise Invalid(f"machines accept only signed releases, and {path} is not", hint=_SIGN)
     with path.open("rb") as content:
-        if listing.exists():  # Nobody should sign a damaged download.
+        if path_exists(listing):  # Nobody should sign a damaged download.
             check_digest(path, content, _read_small_file(listing), lambda _: None)
         sha256 = hashlib.file_digest(content, "sha256").hexdigest()
         content.seek(0)

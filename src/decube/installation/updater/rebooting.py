@@ -18,7 +18,7 @@ from decube.installation.layout import UNITS
 from decube.installation.steps import exclusive_changes
 from decube.installation.updater import health
 from decube.installation.updater.connection import TIMEOUT_S
-from decube.installation.updater.draining import NodeDrain, plan_evictions
+from decube.installation.updater.draining import RebootDrain
 from decube.installation.updater.state import CLOCK, POLL_S
 from decube.installation.upgrade import checks, cluster_lock
 from decube.installation.upgrade.health import responding_server
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
 
     from decube.installation.updater.state import Context
-    from decube.machine_plans.types import Order, Result
+    from decube.machine_updates.types import Order, Result
 
 _PODS_START_S_MAX: Final = 60.0
 _SHUTDOWN_BEGINS_S_MAX: Final = 60.0
@@ -42,7 +42,7 @@ async def prepare(context: Context, order: Order) -> Result:
     await health.wait_until_dispensable(context, health.PREPARATION_S_MAX)
     with _node_drain(context, order) as drain:
         if drain is not None:
-            plan_evictions(await drain.list_pods(), order.work)
+            await drain.check()
     context.say("can be rebooted")
     return "succeeded"
 
@@ -60,7 +60,7 @@ async def apply(context: Context, order: Order) -> Result:
             context.state.checkpoint = read_boot_id()
             context.save()
             await _request_reboot()
-        except (DecubeError, OSError):
+        except DecubeError, OSError:
             await undo(context, order)
             raise
     return await finish(context, order)
@@ -111,17 +111,19 @@ async def _evacuate(context: Context, order: Order) -> None:
 
         async def find_blockers() -> str:
             context.require_assigned(order)
-            pods = ""
-            if drain is not None:
-                pods = await drain.set_cordon(is_cordoned=True) or await drain.evict(work)
+            pods = "" if drain is None else await drain.advance()
             jobs = await asyncio.to_thread(_pause_executor, context)
             return "; ".join(filter(None, (pods, "" if work.force else jobs)))
 
         context.say("draining" if drain else "waiting for jobs")
-        # A job or a pod can have been on its way when the first round found none.
-        await find_blockers()
-        await CLOCK.sleep(POLL_S)
-        await _wait(context, find_blockers, work.timeout_s)
+        try:
+            # A job can have been on its way when the first round found none.
+            await find_blockers()
+            await CLOCK.sleep(POLL_S)
+            await _wait(context, find_blockers, work.timeout_s)
+        finally:
+            if drain is not None:
+                await drain.cancel()
 
 
 def _pause_executor(context: Context) -> str:
@@ -158,13 +160,13 @@ async def _wait(context: Context, step: Callable[[], Awaitable[str]], timeout_s:
 
 
 @contextmanager
-def _node_drain(context: Context, order: Order) -> Iterator[NodeDrain | None]:
+def _node_drain(context: Context, order: Order) -> Iterator[RebootDrain | None]:
     if not order.work.drain or "node" not in context.installation.roles:
         yield None
         return
     config = load_failover_config(context.layout.agent_kubeconfig)
     api = KubernetesClient(config, timeout_s=TIMEOUT_S)
     try:
-        yield NodeDrain(api, context.installation.name)
+        yield RebootDrain(api, context.installation.name, order.work)
     finally:
         api.close()

@@ -8,6 +8,7 @@ from decube.installation.layout import UPDATER_UNIT
 from decube.installation.release_keys import read_key_options, release_key_steps
 from decube.installation.steps import service_steps
 from decube.installation.units import render_updater_unit
+from decube.kit.presence import path_exists
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -28,7 +29,7 @@ def read_trust_options(values: Sequence[str]) -> Keys | None:
 def updater_steps(layout: Layout, installation: Installation, keys: Keys | None) -> list[Step]:
     """Return the steps that add keys and run the updater, if it is asked for or installed."""
     unit = layout.units / UPDATER_UNIT
-    if keys is None and not unit.exists():
+    if keys is None and not path_exists(unit):
         return []
     return [
         *release_key_steps(layout.trusted_keys, keys or (), _HEADER),

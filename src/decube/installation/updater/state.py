@@ -12,14 +12,14 @@ from decube.installation.steps import write_file
 from decube.installation.waiting import problem_or_error
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict, Unavailable
-from decube.machine_plans.types import Order, Result
+from decube.machine_updates.types import Order, Result
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.installation.layout import Installation, Layout
     from decube.installation.updater.connection import ClusterConnection
-    from decube.machine_plans.types import Action
+    from decube.machine_updates.types import Action
 
 POLL_S: Final = 2.0
 CLOCK: Final = SystemClock()
@@ -49,7 +49,7 @@ def read_state(layout: Layout) -> State:
     """Return the saved state. A damaged one counts as none, which grants nothing."""
     try:
         return msgspec.json.decode((layout.updater_data / "state.json").read_bytes(), type=State)
-    except (FileNotFoundError, msgspec.DecodeError):
+    except FileNotFoundError, msgspec.DecodeError:
         return State()
 
 

@@ -25,6 +25,7 @@ from decube.installation.upgrade.preparation import (
 from decube.installation.upgrade.verification import CHECKSUMS, SIGNATURE
 from decube.kit.errors import Damaged, DecubeError, Denied, Exhausted, Invalid, Unavailable
 from decube.kit.files import PARTIAL, file_signature
+from decube.kit.presence import path_exists
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -32,7 +33,7 @@ if TYPE_CHECKING:
     from decube.installation.layout import Layout
     from decube.installation.release_keys import Keys
     from decube.installation.updater.state import Context
-    from decube.machine_plans.types import Order, ReleaseFile, Result
+    from decube.machine_updates.types import Order, ReleaseFile, Result
 
 _DOWNLOAD_ATTEMPTS: Final = 10
 
@@ -142,7 +143,7 @@ def check_trust(file: ReleaseFile, keys: Keys) -> None:
 async def _download(context: Context, order: Order, file: ReleaseFile) -> Path:
     directory = context.layout.updater_data / "download"
     path = directory / f"release-{file.sha256[:12]}"
-    if not path.exists():
+    if not path_exists(path):
         remove_downloads(context.layout)
         directory.mkdir(mode=0o700, parents=True)
         if shutil.disk_usage(directory).free < file.size_bytes + RESERVE_BYTES:

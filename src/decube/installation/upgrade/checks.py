@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.installation import systemd
 from decube.installation.components import list_components
 from decube.installation.configuration import resolve_settings
 from decube.installation.layout import UNITS
@@ -17,12 +18,11 @@ from decube.installation.services import render_units
 from decube.installation.upgrade.health import find_problem, responding_server
 from decube.installation.upgrade.record import Release
 from decube.installation.upgrade.restore import store_size_bytes
-from decube.installation.versions import SKEW_POLICY, is_older, may_be_mixed
+from decube.installation.versions import SKEW_POLICY, is_older, is_too_old_to_mix, may_be_mixed
 from decube.kit.errors import Conflict, DecubeError, Exhausted, Invalid, Unavailable
 from decube.kit.files import PARTIAL
 from decube.kit.release import read_manifest, user_environment
 from decube.kit.version import product_version
-from decube.serving.supported_keys import check_supported_keys
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -34,13 +34,14 @@ RESERVE_BYTES: Final = 512 << 20
 """The space that an upgrade leaves to the running services."""
 _DESCRIBE_TIMEOUT_S: Final = 120
 _FORCE: Final = "--force upgrades anyway"
+_STOPPING: Final = "see `decube manual older-versions`"
 _SKIPPING: Final = "see `decube manual upgrade#skip-versions`"
 
 
 def describe_own_release(layout: Layout, installation: Installation) -> dict[str, object]:
     """Return what `describe_release` reads. Raises `Invalid` for a rejected configuration."""
     if "server" in installation.roles:
-        check_supported_keys(resolve_settings(layout, installation, {}).settings)
+        resolve_settings(layout, installation, {})
     return {"units": render_units(layout, installation)}
 
 
@@ -86,6 +87,17 @@ def check_direction(origin: Release, target: Release) -> None:
         raise Invalid(
             f"{target.version} is older than the installed {origin.version}",
             hint="--allow-downgrade installs it; --rollback returns to the previous release",
+        )
+
+
+def check_stopped(installation: Installation, old_version: str) -> None:
+    """Reject running services, for a change from or to a version that must not be mixed."""
+    units = [UNITS[role] for role in installation.roles]
+    if running := [unit for unit in units if systemd.status(unit).pid]:
+        raise Conflict(
+            f"{old_version} cannot run beside {product_version()}, which {SKEW_POLICY}",
+            hint=f"stop the services on all machines first, here with `sudo systemctl stop "
+            f"{' '.join(running)}`; {_STOPPING}",
         )
 
 
@@ -148,6 +160,11 @@ def check_skew(layout: Layout, installation: Installation, target: Release) -> s
     except DecubeError as error:
         return f"cannot compare the versions of the other machines: {error.message}"
     for kind, name, version in components:
+        if is_too_old_to_mix(version):
+            raise Conflict(
+                f"the {kind} {name} runs {version}, but {newer} {SKEW_POLICY}",
+                hint=f"stop the services on that machine, and upgrade it first; {_STOPPING}",
+            )
         if not may_be_mixed(version, newer):
             raise Conflict(
                 f"the {kind} {name} runs {version}, but {newer} {SKEW_POLICY}",

@@ -22,6 +22,7 @@ from decube.installation.upgrade.archive import unpack_release
 from decube.installation.upgrade.health import responding_server
 from decube.installation.upgrade.record import Release, Upgrade, read_upgrade, write_upgrade
 from decube.installation.upgrade.verification import check_unsigned_directory, open_verified
+from decube.installation.versions import is_too_old_to_mix
 from decube.kit.errors import (
     Conflict,
     Denied,
@@ -32,6 +33,7 @@ from decube.kit.errors import (
     system_reason,
 )
 from decube.kit.files import PARTIAL, sync_directory
+from decube.kit.presence import directory_exists, file_exists, path_exists
 from decube.kit.release import MANIFEST, read_manifest
 
 if TYPE_CHECKING:
@@ -121,7 +123,7 @@ def _unpacked_target(
     keys = tuple(dict.fromkeys((*read_release_keys(layout.release_keys), *options.release_keys)))
     if options.only_keys is not None and not (keys := options.only_keys):
         raise Denied("this machine trusts no key")  # No keys would mean no verification.
-    if file.is_dir():
+    if directory_exists(file):
         directory = file.resolve()
         if keys:
             check_unsigned_directory(layout, directory)
@@ -129,7 +131,7 @@ def _unpacked_target(
         verify_release(directory)
         yield directory
         return
-    if not file.is_file():
+    if not file_exists(file):
         raise Invalid(f"there is no file {file}", field="file")
     staging = layout.releases / _STAGING
     shutil.rmtree(staging, ignore_errors=True)
@@ -145,7 +147,7 @@ def _unpacked_target(
 
 def _previous_release(layout: Layout, latest: Upgrade | None) -> Path:
     previous = layout.releases / latest.fallback.release_id if latest and latest.fallback else None
-    if previous is None or not previous.is_dir():
+    if previous is None or not directory_exists(previous):
         hint = "`decube upgrade FILE --allow-downgrade` installs any older release"
         raise NotFound("there is no previous release on this machine", hint=hint)
     return previous
@@ -200,6 +202,12 @@ def _check_upgrade(
     if options.force:
         announce("--force skips the checks of health, quorum, versions and space")
         return
+    versions = (upgrade.origin.version, upgrade.target.version)
+    if old_version := next(filter(is_too_old_to_mix, versions), ""):
+        checks.check_stopped(installation, old_version)
+        checks.check_space(layout, installation)
+        announce("the services are stopped, so their health and versions are not checked")
+        return
     if not upgrade.is_rollback:
         checks.check_services(problems)
         checks.check_space(layout, installation)
@@ -213,7 +221,7 @@ def _check_upgrade(
 def _place_release(layout: Layout, directory: Path) -> None:
     """Give a release its directory in the installation."""
     target = layout.releases / read_manifest(directory).id
-    if (target / MANIFEST).exists():
+    if path_exists(target / MANIFEST):
         return
     if directory.is_relative_to(layout.releases / _STAGING):
         directory.chmod(0o755)

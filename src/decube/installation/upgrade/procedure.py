@@ -15,13 +15,14 @@ import threading
 from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from decube.client.routes import SNAPSHOTS
-from decube.containers.pods_cgroup import remove_pods_limits
+from decube.cri.pods_cgroup import remove_pods_limits
 from decube.installation import systemd
 from decube.installation.layout import UNITS
 from decube.installation.local_server import LocalServer
+from decube.installation.old_settings import rewrite_old_settings
 from decube.installation.releases import select_release
 from decube.installation.steps import exclusive_changes, file_step, restart_service
 from decube.installation.units import is_written_by_decube
@@ -40,7 +41,6 @@ if TYPE_CHECKING:
     from decube.installation.layout import Installation, Layout, Role
     from decube.installation.upgrade.record import Outcome, Phase, Release, Upgrade
 
-Value = TypeVar("Value")
 STABLE_S: Final = 10.0
 """The time for which the new services must keep running."""
 _ATTEMPTS_MAX: Final = 5
@@ -59,7 +59,7 @@ def run_service(layout: Layout, installation: Installation, log: Callable[[str],
     service.remove(layout)
 
 
-def _retry_after_conflict(action: Callable[[], Value]) -> Value:
+def _retry_after_conflict[Value](action: Callable[[], Value]) -> Value:
     """Repeat an action while a lock or another snapshot is in its way."""
     deadline_s = _CLOCK.monotonic_s() + _SNAPSHOT_S_MAX
     while _CLOCK.monotonic_s() < deadline_s:
@@ -145,6 +145,8 @@ class _Procedure:
         upgrade = self._upgrade
         if self._layout.current_release.resolve().name != upgrade.target.id:
             self._say(f"switching to {upgrade.target.id}")
+            if "server" in self._roles:
+                rewrite_old_settings(self._layout)  # This process reads the settings too.
             self._write_units(upgrade.target)
             if upgrade.snapshot_id and restore.is_restorable(self._layout, self._installation):
                 systemd.stop(UNITS["server"])

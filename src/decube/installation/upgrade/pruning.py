@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from decube.kit.files import PARTIAL
+from decube.kit.presence import directory_exists
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -26,7 +27,7 @@ def prune_releases(layout: Layout, kept: Collection[str]) -> list[str]:
     needed = {layout.current_release.resolve().name, *kept, *releases_in_use(layout)}
     removed = []
     for directory in sorted(layout.releases.iterdir()):
-        if directory.name in needed or directory.is_symlink() or not directory.is_dir():
+        if directory.name in needed or directory.is_symlink() or not directory_exists(directory):
             continue
         if directory.suffix == PARTIAL:
             shutil.rmtree(directory, ignore_errors=True)

@@ -13,6 +13,7 @@ import subprocess
 from typing import TYPE_CHECKING, Final
 
 from decube.archives.location.credentials import METADATA_VARIABLE
+from decube.archives.location.variables import select_variables
 from decube.installation.layout import SERVER_USER
 from decube.installation.server_list import EMBEDDED_DIRECTORY, effective_backend
 from decube.installation.server_settings import load_server_settings, read_service_environment
@@ -20,8 +21,10 @@ from decube.installation.users import server_groups
 from decube.keyring.sources import SecretSources
 from decube.kit.errors import Unavailable
 from decube.kit.files import file_signature, sync_directory
-from decube.kit.process.libc import LIBC, check_libc_result
+from decube.kit.presence import path_exists
+from decube.kit.process.libc import exchange_paths
 from decube.kit.release import user_environment
+from decube.snapshots.location_record import read_record_file
 from decube.store.embedded.wal import last_revision_in_log
 
 if TYPE_CHECKING:
@@ -31,7 +34,6 @@ if TYPE_CHECKING:
 
 KEPT_DATA_PREFIX: Final = "newer-data-"
 _LOG_COPY_PREFIX: Final = "log-after-"
-_AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
 
 def is_restorable(layout: Layout, installation: Installation) -> bool:
@@ -79,11 +81,19 @@ def restore_beside(
     Raises `DecubeError` and `OSError`.
     """
     settings = load_server_settings(layout, installation).settings
-    location = (settings.snapshot.location or str(layout.server_data)).rstrip("/")
+    sources = SecretSources(settings, layout.server_data)
+    record = read_record_file(sources)
+    spec = record.current if record else None
+    location = spec.url if spec else settings.snapshot.location or str(layout.server_data)
     log = _log_copy(layout, snapshot_id)
-    options: list[object] = ["--from", f"{location}/{snapshot_id}", "--data-dir", directory]
+    options: list[object] = [
+        "--from",
+        f"{location.rstrip('/')}/{snapshot_id}",
+        "--data-dir",
+        directory,
+    ]
     options += ["--log-dir", log, "--to-revision", last_revision_in_log(log)]
-    if (secret_file := SecretSources(settings, layout.server_data).secret_file).exists():
+    if path_exists(secret_file := sources.secret_file):
         options += ["--secret-file", secret_file]
     if identity_file := settings.snapshot.encryption.identity_file:
         options += ["--identity-file", identity_file]
@@ -93,6 +103,11 @@ def restore_beside(
         **read_service_environment(layout),
         METADATA_VARIABLE: str(settings.snapshot.metadata_credentials),
     }
+    if spec is not None:  # Also the endpoint and a session token of the service must not apply.
+        replaced = select_variables(spec.url, environment)
+        environment = {n: value for n, value in environment.items() if n not in replaced}
+        environment |= spec.variables
+        environment[METADATA_VARIABLE] = str(spec.credentials == "machine-role")
     _run_as_server(program, "snapshots", "restore", *options, **environment)
     os.sync()
     return (directory / EMBEDDED_DIRECTORY).stat().st_ino
@@ -105,8 +120,7 @@ def ensure_exchanged(layout: Layout, directory: Path, restored_inode: int) -> No
     """
     store, restored = (path / EMBEDDED_DIRECTORY for path in (layout.server_data, directory))
     if store.stat().st_ino != restored_inode:
-        paths = (_AT_FDCWD, bytes(store), _AT_FDCWD, bytes(restored))
-        check_libc_result(LIBC.renameat2(*paths, _RENAME_EXCHANGE), store)
+        exchange_paths(store, restored)
     sync_directory(layout.server_data)
     sync_directory(directory)
 

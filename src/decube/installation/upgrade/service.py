@@ -11,6 +11,7 @@ from decube.installation.steps import write_file
 from decube.installation.units import HEADER
 from decube.installation.upgrade.record import read_upgrade
 from decube.kit.errors import NotFound, Unavailable
+from decube.kit.presence import path_exists
 from decube.kit.release import running_release
 
 if TYPE_CHECKING:
@@ -52,7 +53,7 @@ def start(layout: Layout) -> None:
 
 def remove(layout: Layout) -> None:
     """Remove the unit. A running service continues. Raises `OSError` and `Unavailable`."""
-    if (layout.units / UPGRADE_UNIT).exists():
+    if path_exists(layout.units / UPGRADE_UNIT):
         systemd.disable(UPGRADE_UNIT)
         (layout.units / UPGRADE_UNIT).unlink()
         systemd.reload()
@@ -73,7 +74,7 @@ def follow(layout: Layout, announce: Callable[[str], None]) -> Upgrade:
         for message in upgrade.messages[announced:]:
             announce(message)
         if upgrade.outcome is not None:
-            if not (layout.units / UPGRADE_UNIT).exists() or is_stopped:
+            if not path_exists(layout.units / UPGRADE_UNIT) or is_stopped:
                 return upgrade
         elif is_stopped:
             start(layout)

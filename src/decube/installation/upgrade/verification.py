@@ -20,6 +20,7 @@ from decube.installation.minisign import parse_signature
 from decube.installation.release_keys import describe_keys
 from decube.kit.errors import Damaged, Exhausted, Invalid, system_reason
 from decube.kit.files import PARTIAL
+from decube.kit.presence import file_exists, path_exists
 from decube.kit.text import decode
 
 if TYPE_CHECKING:
@@ -140,7 +141,7 @@ def check_digest(
 
 
 def _read_small_file(file: Path) -> bytes | None:
-    if not file.exists():
+    if not path_exists(file):
         return None
     with _open(file) as opened:
         content = opened.read(_BYTES_MAX + 1)
@@ -150,7 +151,7 @@ def _read_small_file(file: Path) -> bytes | None:
 
 
 def _open(file: Path) -> IO[bytes]:
-    if not file.is_file():  # Opening a pipe would wait for its writer.
+    if not file_exists(file):  # Opening a pipe would wait for its writer.
         raise Invalid(f"cannot read {file}: it is not a regular file")
     try:
         return file.open("rb")

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 from google.protobuf import json_format
@@ -48,8 +48,6 @@ _SERVICE: Final = "proto.DeCubeJobService"
 _COUNT_MAX: Final = 1 << 53
 _AUDITED_NAME_LENGTH_MAX: Final = 100
 """More than any run and step have; a request can name anything."""
-M = TypeVar("M", bound="Message")
-S = TypeVar("S", bound=msgspec.Struct)
 _BYTES_PER_UNIT = 100
 
 
@@ -255,6 +253,7 @@ class FileRpcHandlers:
     def __init__(self, services: JobServices) -> None:
         self._user_of = services.access.caller_of
         self._artifacts = services.artifacts
+        self._authorization = services.authorization
 
     async def upload_file(
         self, request: pb.UploadFileRequest, caller: Caller
@@ -281,7 +280,7 @@ class FileRpcHandlers:
         self, request: pb.ReadFileRequest, caller: Caller
     ) -> AsyncIterator[pb.FilePiece]:
         """Stream a result file of a run."""
-        self._user_of(caller)
+        await self._authorization.authorize_files(self._user_of(caller), request.id)
         offset = request.offset
         _validate_count("offset", offset)
         entry = await self._artifacts.find_file(request.id, request.name)
@@ -453,17 +452,21 @@ def _to_trigger_response(trigger: Trigger, secret: str = "") -> pb.TriggerRespon
     return _to_proto(trigger_response(trigger, secret), pb.TriggerResponse)
 
 
-def _to_proto(body: msgspec.Struct, kind: type[M]) -> M:
+def _to_proto[M: "Message"](body: msgspec.Struct, kind: type[M]) -> M:
     """Convert a REST body to the protobuf message with the same fields."""
     return json_format.ParseDict(msgspec.to_builtins(body), kind())
 
 
-async def _decode_request(message: Message, shape: type[S], paths: Sequence[str] = ()) -> S:
+async def _decode_request[S: msgspec.Struct](
+    message: Message, shape: type[S], paths: Sequence[str] = ()
+) -> S:
     """Convert a protobuf message to a REST body, in a worker thread if it is large."""
     return await offload(message.ByteSize() // _BYTES_PER_UNIT, _from_proto, message, shape, paths)
 
 
-def _from_proto(message: Message, shape: type[S], paths: Sequence[str] = ()) -> S:
+def _from_proto[S: msgspec.Struct](
+    message: Message, shape: type[S], paths: Sequence[str] = ()
+) -> S:
     """Convert a protobuf message to a REST body. Raises `Invalid`.
 
     Only the fields in `paths` are copied or, without any, all fields that are not empty.

@@ -1,7 +1,6 @@
 """Finds the namespace that an RPC of jobs concerns, as `rest.authentication` does for routes.
 
-Requests have qualified names instead of a field for the namespace. A released server would ignore
-that field, and act on the global object; it rejects such a name.
+Requests have qualified names instead of a field for the namespace.
 """
 
 from __future__ import annotations

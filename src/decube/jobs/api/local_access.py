@@ -86,14 +86,6 @@ class LocalAccess:
         else:
             self._deny_if_server_exposed()
 
-    def has_role_for_runs(self, user: User, job: str) -> bool:
-        """Return whether a user's roles allow running a job, or access control is off."""
-        try:
-            self.authorize_runs(user, job)
-        except (Denied, Unauthenticated):
-            return not self._guard.is_on
-        return True
-
     def check_token(self, authorization: str) -> None:
         """Verify the server owner's token (`Bearer` is optional) if access control is off.
 

@@ -20,6 +20,7 @@ from decube.kit.errors import Invalid, NotFound
 from decube.model.job_resources import Change, DocumentPage
 from decube.model.names import ALL_NAMESPACES, Namespace
 from decube.objects.codec import Codec
+from decube.objects.namespace_start import require_own_revision
 from decube.store.types import KeyRange, RangeRequest, Revision, WatchRequest
 
 if TYPE_CHECKING:
@@ -97,10 +98,13 @@ class StoredJobResources:
         runs = [self._current_document(run) for run in page.runs if _is_listed(scope, run)]
         return DocumentPage(runs, int(first), page.before and f"{first}-{page.before}")
 
-    def watch(self, scope: Scope, revision: int) -> AsyncGenerator[Change]:
+    async def watch(self, scope: Scope, revision: int) -> AsyncGenerator[Change]:
         """Yield the changes after a revision. Raises `Compacted`."""
         watch = self._watch_jobs if scope.resource == "jobs" else self._watch_runs
-        return watch(scope, revision)
+        await require_own_revision(self._store, scope.namespace, revision)
+        async with aclosing(watch(scope, revision)) as changes:
+            async for change in changes:
+                yield change
 
     async def _watch_jobs(self, scope: Scope, revision: int) -> AsyncGenerator[Change]:
         def document_of(row: KeyValue | None) -> Document | None:

@@ -10,6 +10,7 @@ if TYPE_CHECKING:
 
     from decube.jobs.api.authorization import JobAuthorization
     from decube.jobs.api.local_access import LocalAccess
+    from decube.jobs.api.owners import Owners
     from decube.jobs.artifacts.service import ArtifactService
     from decube.jobs.definitions.catalog import JobCatalog
     from decube.jobs.definitions.secret_sources.shared import SharedSecretService
@@ -32,6 +33,7 @@ class JobServices:
 
     access: LocalAccess
     authorization: JobAuthorization
+    owners: Owners
     jobs: DefinitionService
     catalog: JobCatalog
     secrets: SecretService

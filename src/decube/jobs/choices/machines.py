@@ -1,7 +1,8 @@
 """Resolves the machines that the requester of a run has chosen. No I/O.
 
 A choice only narrows. The *candidates* are the connected executors that serve the job's namespace
-and have the labels that it requires, and no result or error tells of any other executor.
+and have the labels that it requires, and no result or error tells of any other executor. For a
+fan-out, so are the known ones that are down: a selector must not skip them.
 
 A workflow records the chosen machines, so that one that disappears fails its step instead of being
 left out. A plain job runs once: a name binds it, and a selector adds to its `requires`.
@@ -9,6 +10,7 @@ left out. A plain job runs once: a name binds it, and a selector adds to its `re
 
 from __future__ import annotations
 
+from types import MappingProxyType
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from msgspec.structs import replace
@@ -45,11 +47,17 @@ class _NestedStep(NamedTuple):
 class MachineChooser:
     """Matches choices for one job with the labels that the connected executors offer.
 
-    `jobs` are those that its steps name. `candidates` has the labels that users may see.
+    `jobs` are those that its steps name. `absent` is like `offers`, for executors that are down.
+    `candidates` has the labels that users may see.
     """
 
     def __init__(
-        self, name: str, spec: JobSpec, jobs: Mapping[str, StepJob], offers: LabelsByName
+        self,
+        name: str,
+        spec: JobSpec,
+        jobs: Mapping[str, StepJob],
+        offers: LabelsByName,
+        absent: LabelsByName = MappingProxyType({}),
     ) -> None:
         self._name = name
         self._spec = spec
@@ -57,12 +65,14 @@ class MachineChooser:
         self._steps = list(_nested_steps(spec, spec, jobs))
         self._fan_outs = [nested for nested in self._steps if _selects_machines(nested.step)]
         targets = [nested.requires for nested in self._fan_outs] if spec.steps else [spec.requires]
-        required = [dict(labels) | grant_for(name) for labels in {*map(_as_key, targets)}]
-        self.candidates = {
-            machine: _visible(offered)
-            for machine, offered in sorted(offers.items())
-            if any(is_match(labels, offered) for labels in required)
-        }
+        self._connected = _usable_machines(name, targets, offers)
+        awaited = [
+            requires
+            for step, requires in self._fan_outs
+            if step.fan_out and not step.fan_out.connected_only
+        ]
+        machines = _usable_machines(name, awaited, absent) | self._connected
+        self.candidates = dict(sorted(machines.items()))
 
     def matching(self, choice: MachineChoice) -> list[str]:
         """Return the candidates that a choice selects. Raises `Invalid` if it is malformed."""
@@ -104,7 +114,6 @@ class MachineChooser:
         choice = run.machines
         if not (chosen := self.choose(choice)):
             return run
-        run = replace(run, needs_newer_release=True)
         if run.is_workflow:
             keys = {key for nested in self._fan_outs for key in nested.requires}
             labels = {
@@ -156,7 +165,7 @@ class MachineChooser:
 
     def _check_found(self, choice: MachineChoice, chosen: Collection[str]) -> None:
         for machine in choice.names:
-            if machine not in self.candidates:
+            if machine not in self._connected:
                 raise _rejection(
                     f"machine {quoted(machine)} is not connected, or not allowed for job "
                     f"{self._name}: {self._offer()}"
@@ -169,6 +178,7 @@ class MachineChooser:
 
     def _check_steps(self, chosen: Collection[str]) -> None:
         """Reject now what would fail a step after earlier ones have changed something."""
+        chosen = self._connected.keys() & chosen
         for step, requires in self._fan_outs:
             count = sum(requires.items() <= self.candidates[name].items() for name in chosen)
             if step.fan_out and count < step.fan_out.machines_min and not step.conditions:
@@ -179,9 +189,9 @@ class MachineChooser:
                 )
 
     def _offer(self) -> str:
-        if not self.candidates:
+        if not self._connected:
             return "no executor that it can use is connected"
-        return f"it can use {listed(self.candidates)}"
+        return f"it can use {listed(sorted(self._connected))}"
 
 
 def involves_machine_choice(spec: JobSpec, jobs: Mapping[str, StepJob]) -> bool:
@@ -201,6 +211,18 @@ def _nested_steps(spec: JobSpec, task: Task, jobs: Mapping[str, StepJob]) -> Ite
         yield _NestedStep(step, own.requires)
         if step.job:
             yield from _nested_steps(jobs[step.job].spec, own, jobs)
+
+
+def _usable_machines(
+    job: str, targets: Collection[Mapping[str, str]], offers: LabelsByName
+) -> dict[str, dict[str, str]]:
+    """Return the visible labels of the executors that serve a job and match one of `targets`."""
+    required = [dict(labels) | grant_for(job) for labels in {*map(_as_key, targets)}]
+    return {
+        machine: _visible(offered)
+        for machine, offered in offers.items()
+        if any(is_match(labels, offered) for labels in required)
+    }
 
 
 def _selects_machines(step: Step) -> bool:

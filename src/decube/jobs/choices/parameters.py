@@ -128,7 +128,7 @@ class ComputedChoices:
         try:
             if self._guard.is_on:
                 self._guard.check(user, action)
-        except (Denied, Unauthenticated):
+        except Denied, Unauthenticated:
             return False
         return True
 

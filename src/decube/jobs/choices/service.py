@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from decube.jobs.choices.parameters import ComputedChoices
-    from decube.jobs.runs.dispatch.sessions import ExecutorSessions
+    from decube.jobs.runs.dispatch.dispatcher import Dispatcher
     from decube.jobs.runs.types import Run, RunSpec
     from decube.jobs.types import Job, MachineChoice, StepJob
 
@@ -37,11 +37,12 @@ class ChoiceService:
         self,
         get_job: Callable[[str], Awaitable[Job]],
         computed: ComputedChoices,
-        sessions: ExecutorSessions,
+        dispatcher: Dispatcher,
     ) -> None:
         self._get_job = get_job
         self._computed = computed
-        self._sessions = sessions
+        self._sessions = dispatcher.sessions
+        self._known = dispatcher.known
 
     async def admit_run(self, job: Job, run: RunSpec) -> RunSpec:
         """Return a new run with its machines. Raises `Invalid` and `Unavailable`."""
@@ -104,4 +105,6 @@ class ChoiceService:
         if jobs is None:
             jobs = await read_step_jobs(name, job.spec, self._get_job) if job.spec.steps else {}
         await self._sessions.cache.wait_until_loaded()
-        return MachineChooser(name, job.spec, jobs, self._sessions.offers())
+        await self._known.cache.wait_until_loaded()
+        offers, absent = self._sessions.offers(), self._known.absent_offers()
+        return MachineChooser(name, job.spec, jobs, offers, absent)

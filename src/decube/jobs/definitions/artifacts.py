@@ -46,10 +46,16 @@ def validate_artifacts(task: Task) -> None:
 def validate_runtime(
     task: Task, parameters: Iterable[Parameter], files: Iterable[str] = ()
 ) -> None:
-    """Raise `Invalid` if a task needs files and requires the runtime `kubernetes`, which has none.
+    """Raise `Invalid` if a task requires a runtime that has no images, or no files, for it.
 
     It gets `parameters`, and the `files` of earlier steps.
     """
+    if task.image_name and task.requires.get("runtime") == "process":
+        raise Invalid(
+            f"image_name {quoted(task.image_name)} cannot run on the runtime process: require the "
+            "runtime container, or remove the image to run the command on the machine itself",
+            field="requires",
+        )
     if task.requires.get("runtime") != "kubernetes":
         return
     uses = [f"the result {quoted(name)}" for name in task.results]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from copy import copy
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 from decube.jobs.definitions.account_policy import require_authorized_steps
 from decube.jobs.definitions.arguments import RunArguments, arguments_weight, resolve_arguments
@@ -25,8 +25,6 @@ if TYPE_CHECKING:
     from decube.jobs.definitions.secrets import SecretService
     from decube.jobs.definitions.service import DefinitionService
     from decube.jobs.types import Job, SecretName, Step, StepJob
-
-_T = TypeVar("_T")
 
 
 class UnsetSecret(NamedTuple):
@@ -169,10 +167,10 @@ class JobCatalog:
         return {**await self._secret_values(job), **self.open(sealed)}
 
 
-def _memoized(
-    read: Callable[[str], Awaitable[_T]], cache: dict[str, _T]
-) -> Callable[[str], Awaitable[_T]]:
-    async def read_once(name: str) -> _T:
+def _memoized[T](
+    read: Callable[[str], Awaitable[T]], cache: dict[str, T]
+) -> Callable[[str], Awaitable[T]]:
+    async def read_once(name: str) -> T:
         if name not in cache:
             cache[name] = await read(name)
         return cache[name]

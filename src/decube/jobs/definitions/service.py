@@ -19,7 +19,6 @@ from decube.jobs.definitions.secrets import JOB_SECRETS
 from decube.jobs.definitions.service_accounts import validate_accounts
 from decube.jobs.definitions.step_jobs import read_step_jobs
 from decube.jobs.definitions.step_validation import steps_weight, validate_steps
-from decube.jobs.definitions.steps import needs_newer_release
 from decube.jobs.definitions.validation import (
     parameters_weight,
     validate_definition,
@@ -61,7 +60,6 @@ JOBS: Final = Kind(
     check_name=validate_qualified_job_name,
     fields={"namespace": namespace_of_object},
     namespace_of=namespace_of_object,
-    needs_newer_release=lambda job: needs_newer_release(job.spec) or job.origin is not None,
 )
 _NO_NAMESPACE: Final = Namespace("")
 _PAGE_JOBS: Final = 100
@@ -284,7 +282,7 @@ class DefinitionService:
     async def _secrets_resource_version(self, name: str) -> ResourceVersion | None:
         try:
             secrets = await self._secrets.get(_NO_NAMESPACE, name)
-        except (NotFound, Corrupt, Invalid):
+        except NotFound, Corrupt, Invalid:
             return None
         return secrets.metadata.resource_version
 

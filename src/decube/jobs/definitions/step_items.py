@@ -14,6 +14,7 @@ import msgspec
 from decube.jobs.definitions.arguments import value_error
 from decube.jobs.types import Parameter
 from decube.kit.errors import Invalid
+from decube.kit.text import BYTE_ORDER_MARK
 from decube.model.names import quoted
 
 if TYPE_CHECKING:
@@ -25,7 +26,7 @@ _ANY_TEXT: Final = Parameter("item")
 
 def parse_items(subject: str, text: str, separator: str, field: str = "for_each") -> list[str]:
     """Return the items in a text, which errors call `subject`. Raises `Invalid`."""
-    text = text.removeprefix("\N{BYTE ORDER MARK}")
+    text = text.removeprefix(BYTE_ORDER_MARK)
     if separator:
         return [item for part in text.split(separator) if (item := part.strip())]
     if not text.lstrip().startswith("["):

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from decube.jobs.definitions.service_accounts import names_account
 from decube.jobs.types import Task
 from decube.kit.errors import Invalid
 
@@ -112,7 +111,8 @@ def task_of_step(step: Step, defaults: Task, jobs: Mapping[str, StepJob]) -> Tas
     fields |= {name: value for name in OVERRIDES if (value := getattr(step, name)) is not None}
     fields["requires"] = defaults.requires | base.requires | step.requires
     if not step.job:
-        fields["image_name"] = step.image_name or base.image_name
+        is_on_machine = step.requires.get("runtime") == "process"
+        fields["image_name"] = step.image_name or ("" if is_on_machine else base.image_name)
         fields |= {"command": step.command, "outputs": step.outputs, "results": step.results}
         if step.service_account is not None:
             fields["service_account"] = step.service_account
@@ -122,6 +122,19 @@ def task_of_step(step: Step, defaults: Task, jobs: Mapping[str, StepJob]) -> Tas
 def limits_of(step: Step) -> FanOut | ForEach | None:
     """Return the bounds of a step that has a run for each machine or item; None for others."""
     return step.fan_out or step.for_each
+
+
+def max_running_of(spec: JobSpec) -> int:
+    """Return a job's `max_running`, or its default; 0 means no limit."""
+    return int(must_not_overlap(spec)) if spec.max_running is None else spec.max_running
+
+
+def must_not_overlap(spec: JobSpec) -> bool:
+    """Return whether a workflow's own steps make its runs take turns by default.
+
+    Otherwise an older release that is approved later, or reaches a machine later, would win.
+    """
+    return spec.max_running is None and any(step.approval or step.fan_out for step in spec.steps)
 
 
 def paired_step(step: Step) -> str:
@@ -148,19 +161,6 @@ def values_declared_by(step: Step, jobs: Mapping[str, StepJob]) -> tuple[str, ..
 def parameter_types_of(spec: JobSpec) -> dict[str, ParameterType]:
     """Return the types of the parameters that conditions and messages can name."""
     return {declared.name: declared.type for declared in spec.env_vars.args if not declared.secret}
-
-
-def needs_newer_release(*specs: JobSpec) -> bool:
-    """Return whether one of some jobs has a field that servers of 0.1 would silently ignore."""
-    return any(
-        spec.workflow_timeout_seconds
-        or spec.choose_machines
-        or any(parameter.choices_from for parameter in spec.env_vars.args)
-        or names_account(spec)
-        or spec.env_vars.secret_options
-        or any(step.for_each or (step.approval and step.approval.parameters) for step in spec.steps)
-        for spec in specs
-    )
 
 
 def loop_variables(step: Step) -> tuple[str, ...]:

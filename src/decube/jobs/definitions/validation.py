@@ -163,9 +163,9 @@ def _validate_numeric_fields(spec: JobSpec) -> None:
         "log_bytes_max": spec.log_bytes_max,
         "memory_bytes": spec.memory_bytes,
         "cpus": spec.cpus,
-        "max_running": spec.max_running,
+        "max_running": spec.max_running or 0,
         "retries.max": retries.max,
-        "retries.lost_max": retries.lost_max,
+        "retries.lost_max": retries.losses_max,
         "priority": spec.priority,
     }
     for field, value in {**durations, **numbers}.items():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
 import msgspec
@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     from decube.client.signed_token import SignedToken
     from decube.jobs.protocol import LogAppend, LogOutcome, Registration, Report
 
-T = TypeVar("T")
 
 _TIMEOUT_S: Final = 10.0
 _FAILOVER_S: Final = 3.0
@@ -141,7 +140,7 @@ class ExecutorClient:
         )
         return outcomes.outcomes
 
-    async def _post(
+    async def _post[T](
         self, path: str, value: object, decoder: msgspec.json.Decoder[T], timeout_s: float
     ) -> tuple[T, float]:
         began_s = seconds_since_boot()

@@ -227,7 +227,7 @@ class WorkPoller:
             waiting.set_result(None)
 
     async def _send_long_poll(self, session: str, free: int, wait_s: float) -> None:
-        reports = self._reporter.take() if self._sessions.takes_reports else []
+        reports = self._reporter.take()
         verdicts: tuple[Verdict, ...] = ()
         try:
             work, began_s = await self._client.work(session, free, wait_s, reports)

@@ -12,12 +12,21 @@ import structlog
 import uvloop
 
 from decube.client.signed_token import SignedToken
-from decube.containers.types import CONTAINERD_SOCKET
+from decube.cri.types import CONTAINERD_SOCKET
 from decube.jobs.executor.client import ExecutorClient, TokenSource
-from decube.jobs.executor.data_directory import lock_data_directory, wait_until_deleted
+from decube.jobs.executor.data_directory import (
+    lock_data_directory,
+    stored_isolation,
+    wait_until_deleted,
+)
 from decube.jobs.executor.executor import ExecutorWorker
 from decube.jobs.executor.identity import IdentityRuntime
-from decube.jobs.executor.isolation import Sandboxes, isolation_problem, sandboxes_of
+from decube.jobs.executor.isolation import (
+    attempt_groups_of,
+    isolation_problem,
+    job_isolation_of,
+    sandboxes_of,
+)
 from decube.jobs.executor.pause import PAUSE_SIGNAL
 from decube.jobs.executor.runtimes.simulated import SimulatedJobRuntime
 from decube.jobs.executor.runtimes.supervised import (
@@ -30,6 +39,7 @@ from decube.jobs.executor.session import ExecutorInfo, is_session_over
 from decube.jobs.executor.transfers.runtime import TransferOptions, TransferringRuntime
 from decube.jobs.executor.transfers.transfer import FileServer
 from decube.jobs.protocol import (
+    EARLIER_ISOLATION_LABEL,
     FILES_FEATURE,
     IDENTITY_FEATURE,
     ISOLATION_FEATURE,
@@ -48,6 +58,7 @@ from decube.kit.tasks import cancel_and_wait
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from decube.jobs.executor.isolation import JobIsolation
     from decube.jobs.executor.options import ExecutorOptions
     from decube.jobs.executor.runtimes.interface import JobRuntime
     from decube.jobs.executor.supervisor.spawn import JobUser
@@ -71,19 +82,37 @@ def run(options: ExecutorOptions) -> int:
     installed_package()  # before the wait for a server
     if options.capacity * options.count > _JOBS_WITH_DEFAULT_FILES_MAX:
         raise_open_file_limit()
-    user = options.job_user()
+    user, directory = options.job_user(), options.directory()
     with (
-        lock_data_directory(options.directory(), user) as instance,
+        lock_data_directory(directory, user) as instance,
         asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner,
     ):
+        if options.runtime == "process" and options.isolation is None:
+            options = replace(options, isolation=stored_isolation(directory))
+        if _keeps_earlier_isolation(options):
+            _log.warning(
+                "global jobs share /tmp and a home, as before the upgrade",
+                hint="decide as in `decube manual executor-reference#after-an-upgrade`",
+            )
+        if (isolation := job_isolation_of(options, user)) and isolation.problem:
+            _log.warning("jobs with secrets cannot have their own /tmp", reason=isolation.problem)
         if problem := isolation_problem(options):
             _log.info("this executor can serve one namespace, or global jobs", reason=problem)
-        runner.run(_run_executors(options, instance, user, isolates=not problem))
+        runner.run(_run_executors(options, instance, user, isolation, isolates=not problem))
     return 0
 
 
+def _keeps_earlier_isolation(options: ExecutorOptions) -> bool:
+    return options.runtime == "process" and options.isolation is None
+
+
 async def _run_executors(
-    options: ExecutorOptions, instance: str, user: JobUser | None, *, isolates: bool
+    options: ExecutorOptions,
+    instance: str,
+    user: JobUser | None,
+    isolation: JobIsolation | None,
+    *,
+    isolates: bool,
 ) -> None:
     if options.runtime == "container":
         options = replace(options, containerd=await _ensure_containerd(options.containerd))
@@ -95,22 +124,25 @@ async def _run_executors(
         owner=None if user is None else (user.uid, user.gid),
         is_in_pod=options.runtime in ("container", "kubernetes"),
         sandboxes=sandboxes_of(options) if isolates and options.runtime == "process" else None,
+        groups=attempt_groups_of(options),
     )
     features: tuple[str, ...] = (
         _KUBERNETES_FEATURES if options.runtime == "kubernetes" else _ALL_FEATURES
     )
     features += (ISOLATION_FEATURE,) * isolates
+    labels = {"runtime": options.runtime, **options.labels}
+    if _keeps_earlier_isolation(options):
+        labels[EARLIER_ISOLATION_LABEL] = "true"
     executors, access = [], servers.access_for_jobs()
     for number in range(options.count):
         suffix = f"-{number + 1}" if options.count > 1 else ""
         files = FileServer(options.name + suffix, servers.copy_client, signed)
         inner = IdentityRuntime(
-            _create_runtime(options, instance, user, transfers.sandboxes),
+            _create_runtime(options, instance, user, transfers, isolation),
             access,
             options.directory(),
         )
         runtime = TransferringRuntime(inner, files, transfers)
-        labels = {"runtime": options.runtime, **options.labels}
         info = ExecutorInfo(instance + suffix, labels, options.capacity, options.runtime, features)
         client = ExecutorClient(http, token, options.name + suffix)
         servers.confirmations.append(client.confirm_trust)
@@ -147,11 +179,11 @@ async def _run_executors(
 
 async def _ensure_containerd(socket: Path | None) -> Path:
     """Return containerd's socket, and start that if it is DeCube's own. Raises `Unavailable`."""
-    from decube.containers.containerd_paths import OWN_PATHS, locate_containerd  # noqa: PLC0415
+    from decube.cri.containerd_paths import OWN_PATHS, locate_containerd  # noqa: PLC0415
 
     socket = locate_containerd(socket).socket
     if socket == OWN_PATHS.socket:
-        from decube.containers.managed_containerd import ManagedContainerd  # noqa: PLC0415
+        from decube.cri.managed_containerd import ManagedContainerd  # noqa: PLC0415
 
         await ManagedContainerd(socket).ensure()
     return socket
@@ -173,10 +205,16 @@ async def _wait_for_servers(options: ExecutorOptions) -> ServerTracker:
 
 
 def _create_runtime(
-    options: ExecutorOptions, instance: str, user: JobUser | None, sandboxes: Sandboxes | None
+    options: ExecutorOptions,
+    instance: str,
+    user: JobUser | None,
+    transfers: TransferOptions,
+    isolation: JobIsolation | None,
 ) -> JobRuntime:
     if options.runtime == "process":
-        return process_runtime(options.directory(), user, sandboxes)
+        return process_runtime(
+            options.directory(), user, transfers.sandboxes, transfers.groups, isolation
+        )
     if options.runtime == "container":
         socket = options.containerd or CONTAINERD_SOCKET
         return containerd_runtime(

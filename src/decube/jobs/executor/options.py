@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, Literal
 
 from decube.client.rest import DEFAULT_ADDRESS
 from decube.client.tls import ClientTls
-from decube.containers.types import CONTAINERD_SOCKET, REGISTRIES_FILE
+from decube.cri.types import CONTAINERD_SOCKET, REGISTRIES_FILE
 from decube.jobs.executor.supervisor.spawn import JobUser
 from decube.kit.errors import Invalid
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 RuntimeName = Literal["process", "container", "kubernetes", "simulated"]
-IsolationName = Literal["namespace", "none"]
+IsolationName = Literal["job", "namespace", "none"]
 NetworkName = Literal["pod", "host"]
 CAPACITY_DEFAULT: Final = 10
 GRACE_S_DEFAULT: Final = 60.0
@@ -54,7 +54,8 @@ class ExecutorOptions:
     """The options of `decube executor start`. Empty values select a default.
 
     A `count` above 1 runs that many simulated executors in one process. `containerd`, `registries`
-    and `network` apply to the container runtime, `cluster` to the Kubernetes runtime.
+    and `network` apply to the container runtime, `cluster` to the Kubernetes runtime. Without
+    `isolation`, the data directory decides.
     """
 
     server: str = DEFAULT_ADDRESS
@@ -73,7 +74,7 @@ class ExecutorOptions:
     network: NetworkName = "pod"
     cluster: ClusterOptions = field(default_factory=ClusterOptions)
     user: str = ""
-    isolation: IsolationName = "namespace"
+    isolation: IsolationName | None = None
     data_dir: Path | None = None
     grace_s: float = GRACE_S_DEFAULT
     log_level: str = "info"
@@ -99,7 +100,7 @@ class ExecutorOptions:
             raise Invalid("--count is only for --runtime simulated", field="count")
         if self.user and self.runtime != "process":
             raise Invalid("--user is only for --runtime process", field="user")
-        if self.isolation == "none" and self.runtime != "process":
+        if self.isolation in ("job", "none") and self.runtime != "process":
             raise Invalid("--isolation is only for --runtime process", field="isolation")
         if self.runtime != "container":
             for field_name, default in (

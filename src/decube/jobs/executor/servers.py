@@ -73,7 +73,7 @@ def _read_ca_file(file: Path | None) -> str:
     """Return the content of `--cacert`, or "". The client reports an unusable file."""
     try:
         return "" if file is None else read_text(file)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
 
 
@@ -202,7 +202,7 @@ class ServerTracker:
         try:
             content = b"{}" if self._file is None else self._file.read_bytes()
             saved = msgspec.json.decode(content, type=_SavedServers)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return _SavedServers()
         return saved if saved.configured == self._options.server else _SavedServers()
 

@@ -62,7 +62,7 @@ class LeaseTiming(NamedTuple):
     @classmethod
     def of(cls, session: Session) -> LeaseTiming:
         """Divide a session's margin. Its last step covers slow machines and clock drift."""
-        ttl_s = session.ttl_seconds or session.lease_seconds * 2 / 3
+        ttl_s = session.ttl_seconds
         step_s = (session.lease_seconds - ttl_s) / _STEPS_PER_MARGIN
         return cls(step_s, ttl_s + 2 * step_s, session.lease_seconds - step_s)
 
@@ -113,11 +113,6 @@ class SessionKeeper:
         """How long a long poll may wait on the server."""
         lease_s = 0 if self._session is None else self._session.lease_seconds
         return min(_LONG_POLL_S_MAX, lease_s * _LONG_POLL_LEASE_FRACTION)
-
-    @property
-    def takes_reports(self) -> bool:
-        """Whether the server accepts status reports inside a long poll."""
-        return self._session is not None and self._session.takes_reports
 
     async def id(self) -> str:
         """Return the id of the session, which is opened if necessary. Raises `DecubeError`."""

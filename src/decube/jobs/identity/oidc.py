@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
     from joserfc.jwk import ECKey
 
+    from decube.access.namespace_trust import NamespaceTrust
     from decube.access.users import User
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
@@ -47,16 +48,22 @@ class OidcIssuer:
     """Signs tokens with a key that all servers derive from the first of the shared `secrets`."""
 
     def __init__(
-        self, url: str, secrets: Callable[[], Sequence[str]], clock: Clock, ids: Ids
+        self,
+        url: str,
+        secrets: Callable[[], Sequence[str]],
+        trust: NamespaceTrust,
+        clock: Clock,
+        ids: Ids,
     ) -> None:
         self.url = url
         self._secrets = secrets
+        self._trust = trust
         self._clock = clock
         self._ids = ids
         self._keys: dict[str, ECKey] = {}
 
     async def issue(self, user: User, audience: str) -> OidcToken:
-        """Sign a token for the run that has authenticated as `user`. Raises `Invalid`."""
+        """Sign a token for the run that has authenticated as `user`. Raises `Invalid`, `Denied`."""
         account = split_service_account_user_name(user.name)
         if user.method != "run-token" or account is None:
             raise Invalid(
@@ -70,6 +77,7 @@ class OidcIssuer:
                 "characters",
                 field="audience",
             )
+        await self._trust.require(account[0])
         run, now_s = acting_run_of(user.extra), int(self._clock.unix_s())
         claims = {
             "iss": self.url,

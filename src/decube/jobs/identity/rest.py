@@ -59,7 +59,8 @@ class OidcRoutes:
         """Exchange the token of a run for an OIDC token.
 
         It is for an outside service, such as Vault or a cloud, and lasts five minutes. No API of
-        the cluster accepts it. 400 for any other credential than the token of a run.
+        the cluster accepts it. 400 for any other credential than the token of a run, and 403 if
+        an earlier namespace had the name of its account's.
         """
         created = await self._issuer.issue(user_of(scope), body.audience)
         set_object(scope, body.audience)

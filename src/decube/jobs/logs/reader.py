@@ -20,7 +20,7 @@ from decube.jobs.logs.storage import LISTING_S_MAX, LogStorage
 from decube.jobs.runs.ids import created_at
 from decube.kit.errors import NotFound
 from decube.kit.tasks import wait_for_any
-from decube.model.run_logs import missing_log_error
+from decube.model.runs import missing_log_error
 
 if TYPE_CHECKING:
     import asyncio

@@ -114,7 +114,7 @@ class AutomationMetrics(Collector):
         return _ScheduleSummary(
             labels=(schedule.metadata.name, spec.job),
             next_s=upcoming[0].timestamp() if upcoming else None,
-            is_failing=is_missed and not spec.paused,
+            is_failing=is_missed and not spec.is_paused,
             missed=status.missed_count,
             skipped=status.skipped_count,
         )

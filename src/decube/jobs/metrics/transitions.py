@@ -16,7 +16,7 @@ from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamil
 from prometheus_client.registry import Collector
 
 from decube.jobs.runs.ids import created_at, is_run_id
-from decube.model.run_states import FAILED_RUN_STATES
+from decube.model.runs import FAILED_RUN_STATES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from decube.jobs.notifications.messages import mail_message, slack_body, webhook_body
 from decube.kit.errors import Invalid
+from decube.kit.text import BYTE_ORDER_MARK
 from decube.notifications.addresses import parse_webhook_url
 from decube.notifications.clients import mail_server_of, webhook_client_of
 from decube.notifications.webhook_signatures import signature_headers
@@ -55,14 +56,15 @@ class NotificationDelivery:
         """
         if receiver.type == "mail":
             if self.mail_server is None:
-                raise Invalid("no mail is sent: set jobs.notifications.mail_server")
+                raise Invalid("no mail is sent: set notifications.mail_server")
             mail = mail_message(run, self.mail_sender, receiver.to, message_id, awaited)
             await self.mail_server.send(mail)
             return
         url = receiver.to
         if receiver.secret:
             # A secret from a file keeps its line break and byte-order mark.
-            url = (await self.secret_of(run.spec.job, receiver.secret)).strip("\ufeff\r\n")
+            secret = await self.secret_of(run.spec.job, receiver.secret)
+            url = secret.strip(f"{BYTE_ORDER_MARK}\r\n")
         target = parse_webhook_url(
             url, f"the secret {receiver.secret}" if receiver.secret else "the URL"
         )

@@ -14,11 +14,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 from urllib.parse import urlsplit
 
-import msgspec
 import structlog
 
 from decube.jobs.notifications.events import awaited_approval, event_time
-from decube.jobs.notifications.failures import DeliveryFailure, failure_key
+from decube.jobs.notifications.failures import DeliveryFailure, failure_row
 from decube.jobs.runs.outbox import OUTBOX_KEYS, loss_id, parse_outbox_key, receivers_of
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import Clock, SystemClock
@@ -26,7 +25,8 @@ from decube.kit.errors import Corrupt, DecubeError, Denied, Invalid, NotFound
 from decube.notifications.errors import ReceiverUnavailable
 from decube.objects.cache import Cache
 from decube.reconcile.leader import LeaderController
-from decube.store.types import Delete, KeyRange, KeyValue, Put, Txn
+from decube.store.row_format import RAW
+from decube.store.table import Table, TableRow, TableWrite, commit
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -39,12 +39,14 @@ if TYPE_CHECKING:
     from decube.jobs.types import Notification
     from decube.objects.cache_storage import Entry
     from decube.store.protocol import Store
+    from decube.store.types import KeyValue
 
 GIVE_UP_AFTER: Final = timedelta(days=1)
 LOSS_DELAY: Final = timedelta(minutes=5)
 """Each restart of an executor makes its kept runs LOST for a moment, which is no news."""
 OUTBOX_SIZE_MAX: Final = 10_000
 DESTINATION_BACKOFF: Final = BackoffPolicy(initial_s=5.0, max_s=600.0)
+_OUTBOX: Final = Table(OUTBOX_KEYS.key, RAW, "notifications")
 _WORKERS: Final = 16
 _BACKOFFS_MAX: Final = 1_000
 _REASON_LENGTH_MAX: Final = 500
@@ -184,7 +186,7 @@ class NotificationSender:
         try:
             run = await self._read_run(run_id)
             receiver = receivers_of(run)[index]
-        except (NotFound, IndexError):
+        except NotFound, IndexError:
             await self._delete_notification(entry.row)  # the run has expired from the history
             return None
         awaited = awaited_approval(run, step) if step else None
@@ -205,7 +207,8 @@ class NotificationSender:
         awaited: AwaitedApproval | None,
     ) -> float | None:
         """Try to deliver a notification, and delete it unless it is to be retried."""
-        key = failure_key(run.spec.job, entry.view.receiver)
+        failed = failure_row(run.spec.job, entry.view.receiver)
+        key = failed.key
         destination = _destination_of(run, receiver)
         # Receivers drop a message whose id they know.
         renewal = f".{awaited.renewals}" if awaited and awaited.renewals else ""
@@ -213,7 +216,7 @@ class NotificationSender:
         error, wait_s = await self._deliver_with_backoff(destination, send)
         if error is None:
             self._logged.pop(destination, None)
-            await self._delete_notification(entry.row, Delete(KeyRange(key)))
+            await self._delete_notification(entry.row, failed.discarding())
             # The callback URLs of a job share a key, so those that still fail must store it again.
             if key in self._recoveries:
                 self._recoveries[key] += 1
@@ -230,7 +233,7 @@ class NotificationSender:
         if not failure.is_retried:
             self.dropped += 1
             log.warning("a notification is given up")
-            await self._store_failure(key, failure)
+            await self._store_failure(failed, failure)
             await self._delete_notification(entry.row)
             return None
         reported = _ReportedFailure(key, destination, self._recoveries.setdefault(key, 0))
@@ -239,7 +242,7 @@ class NotificationSender:
             if self._logged.get(destination) != error.message:
                 self._logged[destination] = error.message
                 log.info("a notification waits for its receiver")
-            await self._store_failure(key, failure)
+            await self._store_failure(failed, failure)
         return wait_s
 
     async def _deliver_with_backoff(
@@ -283,12 +286,14 @@ class NotificationSender:
     def _should_give_up(self, queued_at: datetime) -> bool:
         return self._clock.now() - queued_at > GIVE_UP_AFTER or len(self._outbox) > OUTBOX_SIZE_MAX
 
-    async def _store_failure(self, key: bytes, failure: DeliveryFailure) -> None:
+    async def _store_failure(
+        self, row: TableRow[DeliveryFailure], failure: DeliveryFailure
+    ) -> None:
         with suppress(DecubeError):  # a full store rejects this, but its outbox must still drain
-            await self._store.txn(Txn(success=(Put(key, msgspec.json.encode(failure)),)))
+            await row.overwrite(self._store, failure)
 
-    async def _delete_notification(self, row: KeyValue, *also: Delete) -> None:
-        await self._store.txn(Txn(success=(Delete(KeyRange(row.key)), *also)))
+    async def _delete_notification(self, row: KeyValue, *also: TableWrite) -> None:
+        await commit(self._store, _OUTBOX.row_at(row.key).discarding(), *also)
         self._reported.pop(row.key, None)
         # Only when most are unused, so that a large outbox drains in linear time.
         if max(len(self._recoveries), len(self._logged)) > 2 * len(self._reported):

@@ -5,8 +5,8 @@
     /decube/run-index/revision/DIGEST/ID    runs that use a job revision
     /decube/run-index/namespace/NAME/ID     runs of a namespace
 
-The transactions that create, finish and delete a run also write its entries. Older releases do not,
-so `indexer.py` verifies the index and repairs it.
+The transactions that create, finish and delete a run also write its entries. Old data has none, so
+`indexer.py` verifies the index and repairs it.
 """
 
 from __future__ import annotations

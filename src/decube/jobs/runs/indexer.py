@@ -1,9 +1,9 @@
 """Verifies and repairs the index of runs, and deletes the job revisions that no run uses.
 
-Servers of older releases create, finish and delete runs without their index entries: before an
-upgrade, during one, and after a return to the previous release. So nothing records that the index
-is complete. It counts as complete if it has as many entries as there are runs, and none for a run
-older than all stored ones. Otherwise lists scan the runs, until the leader has repaired it.
+A restore or an upgrade can bring runs from before the index, which have no entries. So nothing
+records that the index is complete. It counts as complete if it has as many entries as there are
+runs, and none for a run older than all stored ones. Otherwise lists scan the runs, until the leader
+has repaired it.
 
 The repair also moves the commands of finished runs into job revisions. It writes a page at a time,
 each run only if it is unchanged, and can be interrupted and repeated.
@@ -135,7 +135,7 @@ class RunIndexer:
             name = row.key.removeprefix(_FINISHED if is_finished else RUNS.prefix())
             by_job, by_state = index_prefix("job", "") + name, index_prefix("state", "") + name
             return _IndexedRun([by_job, by_state] if is_finished else [by_job])
-        # An unfinished run keeps its command: a server of the older release may dispatch it.
+        # An unfinished run is left to the dispatcher, which changes it.
         if may_rewrite and is_finished and not run.spec.revision:
             stored, revision = split_revision(run)
             if revision is not None:

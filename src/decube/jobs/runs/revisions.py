@@ -29,11 +29,7 @@ if TYPE_CHECKING:
 
 REVISIONS_PREFIX: Final = f"{ROOT}job-revisions/".encode()
 UPGRADED_SERVER_LABEL: Final = " upgraded-server"
-"""A run without its command requires this label, which no real executor can have.
-
-Servers that read revisions offer it for every executor. Those of older releases, which can share
-the store during an upgrade, therefore never dispatch such a run.
-"""
+"""Runs that a release before 0.9.0 stored without their command require it; all executors match."""
 _INLINE_CHARACTERS_MAX: Final = 400
 _CACHE_BYTES_MAX: Final = 8 << 20
 
@@ -65,14 +61,15 @@ def split_revision(run: Run) -> tuple[Run, Put | None]:
 
 
 def without_revision(run: Run) -> Run:
-    """Return a run without the fields that its job revision holds."""
+    """Return a run without the fields that its job revision holds. Dispatch needs the image."""
     if not run.spec.revision:
         return run
-    requires = {**run.spec.task.requires, UPGRADED_SERVER_LABEL: "true"}
-    return _with_fields(run, JobRevision(), requires)
+    return _with_fields(run, JobRevision(run.spec.task.image_name))
 
 
-def _with_fields(run: Run, revision: JobRevision, requires: dict[str, str]) -> Run:
+def _with_fields(run: Run, revision: JobRevision) -> Run:
+    requires = dict(run.spec.task.requires)
+    requires.pop(UPGRADED_SERVER_LABEL, None)
     task = replace(
         run.spec.task, image_name=revision.image_name, command=revision.command, requires=requires
     )
@@ -99,9 +96,7 @@ class RevisionReader:
             revision, _ = self._cache[digest]
         else:
             revision = await self._read(digest, run)
-        requires = dict(run.spec.task.requires)
-        requires.pop(UPGRADED_SERVER_LABEL, None)
-        return _with_fields(run, revision, requires)
+        return _with_fields(run, revision)
 
     async def _read(self, digest: str, run: Run) -> JobRevision:
         key = revision_key(digest)

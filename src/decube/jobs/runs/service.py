@@ -11,7 +11,8 @@ import msgspec
 
 from decube.jobs.definitions.steps import (
     in_execution_order,
-    needs_newer_release,
+    max_running_of,
+    must_not_overlap,
     parameter_types_of,
 )
 from decube.jobs.definitions.validation import RECEIVERS_MAX
@@ -166,50 +167,67 @@ class RunService:
         transition = partial(cancel, user=user.name, now=self._clock.now(), is_forced=is_forced)
         return await self._storage.update(RunUpdate(run_id, transition))
 
-    async def retry(
-        self, run_id: str, user: User, *, adapt: Callable[[Run, Run], Awaitable[Run]] | None = None
-    ) -> Run:
-        """Queue a new run with the arguments of a finished one, and the job's current definition.
+    async def authorize(self, job: str, user: User) -> None:
+        """Raise `NotFound` or `Denied` unless a job and those of its steps admit a user."""
+        catalog = self._catalog.cached()
+        await catalog.get(job)
+        await catalog.authorize(job, user)
 
-        A run that awaits a decision after a rollback ends as LOST first. `adapt` gets the old run
-        and the new one, and returns what to queue. Raises like `queue`.
-        """
-        run = await self.get(run_id)
-        if parent := run.spec.parent:
+    async def find_by_key(self, user: User, job: str, key: str) -> Run | None:
+        """Return the run that a user has queued with an idempotency key, if any."""
+        if not key:
+            return None
+        row_key = idempotency_key(RunSpec(job=job, user=user.name, idempotency_key=key))
+        rows = (await self._store.range(RangeRequest(range=KeyRange(row_key)))).kvs
+        return await self.get(rows[0].value.decode()) if rows else None
+
+    async def require_retryable(self, run: Run) -> None:
+        """Raise `Conflict` if a run is a step, is active, or has lost its parameters."""
+        run_id, spec = run.metadata.name, run.spec
+        if parent := spec.parent:
             top = parent
             with suppress(NotFound):  # the history can have dropped a workflow
                 while outer := (await self.get(top)).spec.parent:
                     top = outer
             raise Conflict(
-                f"run {run_id} is step {run.spec.step} of run {parent}: retry the workflow",
+                f"run {run_id} is step {spec.step} of run {parent}: retry the workflow",
                 hint=f"`decube jobs retry {top} --from-failed` keeps the steps that succeeded",
             )
         if not is_finished(run) and not awaits_decision(run):
             raise Conflict(f"run {run_id} has not finished: cancel it first")
-        spec = run.spec
         if spec.is_recreated:
             raise Conflict(
                 f"the parameters of run {run_id} were lost when the store went back in time",
                 hint=f"`decube jobs run {spec.job}` starts a new run",
             )
+
+    async def build_retry(self, run: Run, user: User, key: str = "") -> Run:
+        """Build a new run with the arguments of an earlier one, and the job's current definition.
+
+        `key` is its idempotency key. Raises like `queue`.
+        """
+        spec = run.spec
         request = RunRequest(
             job=spec.job,
             arguments=self._decrypted_arguments(run),
             machines=NO_CHOICE if spec.machines == NO_CHOICE else spec.chosen_machines,
             priority=spec.priority,
             callback_url=spec.callback_url,
-            retry_of=run_id,
+            idempotency_key=key,
+            retry_of=run.metadata.name,
             earlier_users=tuple(dict.fromkeys((*spec.earlier_users, spec.user))),
         )
-        draft = await self._build_run(user, request, self._catalog, spec.inputs)
-        if adapt is not None:
-            draft = await adapt(run, draft)
+        return await self._build_run(user, request, self._catalog, spec.inputs)
+
+    async def queue_retry(self, run: Run, draft: Run, user: User) -> Run:
+        """Queue the retry of a run. One that awaits a decision after a rollback ends as LOST first.
+
+        Raises `Conflict` if another retry was faster: only one gets the approvals of a workflow.
+        """
         if not is_finished(run):
             transition = partial(supersede, user=user.name, now=self._clock.now())
-            await self._storage.update(RunUpdate(run_id, transition))
-        companions = NO_COMPANIONS
-        if spec.is_workflow and not run.status.is_retried:  # Only one retry gets its approvals.
-            companions = await self._storage.retry_marking(run_id)
+            await self._storage.update(RunUpdate(run.metadata.name, transition))
+        companions = await self._storage.retry_marking(run, draft.metadata.name)
         (queued,) = await self._store_runs([draft], companions)
         return queued
 
@@ -221,7 +239,7 @@ class RunService:
         """Return the concurrency limits of a job; none if the job does not exist."""
         try:
             return concurrency_limits(await self._catalog.get(job), RunRequest(job=job))
-        except (NotFound, Invalid, Corrupt):
+        except NotFound, Invalid, Corrupt:
             return {}
 
     async def _build_run(
@@ -412,15 +430,18 @@ def _with_run_id(run: Run, run_id: Name) -> Run:
 
 def as_workflow(spec: RunSpec, workflow: JobSpec, jobs: dict[str, StepJob]) -> RunSpec:
     """Give a run the definition of a workflow, and of the `jobs` that its steps name."""
+    limits = spec.limits
+    is_unlimited = workflow.max_running is None and not must_not_overlap(workflow)
+    if is_unlimited and any(must_not_overlap(job.spec) for job in jobs.values()):
+        limits = {**limits, f"nesting/{spec.job}": 1}
     return msgspec.structs.replace(
         spec,
+        limits=limits,
         is_workflow=True,
         steps=in_execution_order(workflow.steps),
         step_jobs=jobs,
         parameter_types=parameter_types_of(workflow),
         workflow_timeout_seconds=workflow.workflow_timeout_seconds,
-        needs_newer_release=needs_newer_release(workflow, *(job.spec for job in jobs.values()))
-        or any(job.origin for job in jobs.values()),
     )
 
 
@@ -429,8 +450,8 @@ def concurrency_limits(job: Job, request: RunRequest) -> dict[str, int]:
     spec, limits = job.spec, {}
     if request.is_alone:
         limits[f"schedule/{request.schedule}"] = 1
-    if spec.max_running:
-        limits[f"job/{job.metadata.name}"] = spec.max_running
+    if max_running := max_running_of(spec):
+        limits[f"job/{job.metadata.name}"] = max_running
     # One team must not be able to fill a limit of another.
     scope = f" in {namespace}" if (namespace := namespace_of(job.metadata.name)) else ""
     for label, limit in spec.max_running_by_label.items():

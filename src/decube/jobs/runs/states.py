@@ -169,14 +169,14 @@ def apply_executor_lost(run: Run, session: str, now: datetime, reason: str) -> R
     if not _is_active_in_session(run, session):
         return run
     # An assigned run may have started: the report can be lost with the executor.
-    status, policy = run.status, run.spec.task.on_lost
+    status, policy = run.status, run.spec.task.loss_policy
     if status.is_in_doubt:
         reason = "its result is unknown: the store went back in time, and no executor knows it"
     if policy == "keep":
         return _keep_as_lost(run, reason, now)
     if status.cancelled_by or status.is_in_doubt or policy == "fail":
-        return _finish_without_result(run, _close_attempt(run, "LOST", now, reason=reason))
-    losses, losses_max = status.losses + 1, run.spec.task.retries.lost_max
+        return _finish_as_lost(run, reason, now)
+    losses, losses_max = status.losses + 1, run.spec.task.retries.losses_max
     if losses_max:
         reason = f"{reason} ({losses} of {losses_max})"
     last_attempt = _close_attempt(run, "LOST", now, reason=reason)
@@ -193,7 +193,17 @@ def apply_executor_shutdown(run: Run, session: str, now: datetime) -> Run:
         return run
     if run.spec.task.on_lost == "keep":
         return _keep_as_lost(run, _stop_reason(run.status.executor), now)
-    return _apply_stop_by_executor(run, now)
+    # It has sent all its reports, so a run that is only assigned has never arrived there.
+    is_untouched = run.status.state == "ASSIGNED" and not run.status.is_in_doubt
+    return _apply_stop_by_executor(run, now, is_untouched=is_untouched)
+
+
+def _finish_as_lost(run: Run, reason: str, now: datetime) -> Run:
+    """Finish a run that may have done part of its work, and say why it is not repeated."""
+    status = run.status
+    if not (run.spec.task.on_lost or status.cancelled_by or status.is_in_doubt):
+        reason += "; without `on_lost: retry`, a job does not start twice"
+    return _finish_without_result(run, _close_attempt(run, "LOST", now, reason=reason))
 
 
 def _keep_as_lost(run: Run, reason: str, now: datetime) -> Run:
@@ -205,14 +215,12 @@ def _is_active_in_session(run: Run, session: str) -> bool:
     return run.status.state in ("ASSIGNED", "RUNNING") and run.status.session == session
 
 
-def _apply_stop_by_executor(run: Run, now: datetime) -> Run:
+def _apply_stop_by_executor(run: Run, now: datetime, *, is_untouched: bool = False) -> Run:
     """Requeue or finish a run that its executor stopped while shutting down."""
-    last_attempt = _close_attempt(run, "LOST", now, reason=_stop_reason(run.status.executor))
-    return (
-        _requeue_run(run, last_attempt, now)
-        if run.spec.task.on_lost == "retry"
-        else _finish_without_result(run, last_attempt)
-    )
+    reason = _stop_reason(run.status.executor)
+    if run.spec.task.loss_policy != "retry" and not is_untouched:
+        return _finish_as_lost(run, reason, now)
+    return _requeue_run(run, _close_attempt(run, "LOST", now, reason=reason), now)
 
 
 def _stop_reason(executor: str) -> str:
@@ -373,7 +381,7 @@ def _clamp_timestamp(timestamp: str, now: datetime) -> str:
         return ""
     try:
         return rfc3339_micro(min(datetime.fromisoformat(timestamp), now).astimezone(UTC))
-    except (ValueError, TypeError, OverflowError):
+    except ValueError, TypeError, OverflowError:
         return ""
 
 

@@ -65,12 +65,6 @@ def _namespace_of_run(run: Run) -> Namespace:
     return namespace_of(run.spec.job)
 
 
-def _needs_newer_release(run: Run) -> bool:
-    return run.spec.needs_newer_release or bool(
-        run.spec.task.service_account or run.spec.secret_options or run.spec.origin
-    )
-
-
 RUNS: Final = Kind(
     "runs",
     "run",
@@ -79,7 +73,6 @@ RUNS: Final = Kind(
     is_namespaced=False,
     check_name=validate_run_id,
     namespace_of=_namespace_of_run,
-    needs_newer_release=_needs_newer_release,
 )
 FINISHED_RUNS: Final = Kind(
     "finished-runs",
@@ -89,7 +82,6 @@ FINISHED_RUNS: Final = Kind(
     is_namespaced=False,
     check_name=validate_run_id,
     namespace_of=_namespace_of_run,
-    needs_newer_release=_needs_newer_release,
 )
 _PREFIX: Final = RUNS.prefix()
 _FINISHED_PREFIX: Final = FINISHED_RUNS.prefix()
@@ -169,12 +161,17 @@ class RunStorage:
         txn = Txn(compares=(is_absent(key), is_absent(finished_key)), success=tuple(puts))
         return RunWrite(txn, () if revision is None else (revision,))
 
-    async def retry_marking(self, run_id: str) -> Companions:
-        """Return the write that marks a finished run as retried, once. Raises `Conflict`."""
+    async def retry_marking(self, run: Run, retry_id: str) -> Companions:
+        """Return the write that marks a finished run as retried.
+
+        Raises `Conflict` if it has got another retry since it was read.
+        """
+        run_id = run.metadata.name
         (row,) = await self.rows([run_id.encode()])
-        if row is None or (old := self._codec_of(row).decode(row)).status.is_retried:
+        old = None if row is None else self._codec_of(row).decode(row)
+        if row is None or old is None or _retry_of(old) != _retry_of(run):
             raise Conflict(f"run {run_id} has just been retried or removed: look at its job's runs")
-        status = msgspec.structs.replace(old.status, is_retried=True)
+        status = msgspec.structs.replace(old.status, is_retried=True, retried_as=retry_id)
         value = self._finished.encode_change(row, old, msgspec.structs.replace(old, status=status))
         unchanged = has_revision(row.key, row.mod_revision)
         return Companions(compares=(unchanged,), writes=(Put(row.key, value),))
@@ -388,6 +385,10 @@ def idempotency_key(spec: RunSpec) -> bytes:
     """Return the store key that maps a run's idempotency key to its id."""
     text = msgspec.json.encode((spec.user, spec.job, spec.idempotency_key))
     return f"{ROOT}run-keys/{hashlib.sha256(text).hexdigest()}".encode()
+
+
+def _retry_of(run: Run) -> tuple[bool, str]:
+    return run.status.is_retried, run.status.retried_as
 
 
 def _concurrency_slot_key(slot: str) -> bytes:

@@ -6,7 +6,7 @@ twice.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
 
-T = TypeVar("T")
 BATCH_MAX: Final = 100
 """Runs per transaction."""
 _OPERATIONS_MAX: Final = 128
@@ -39,7 +38,7 @@ def operations_of(writes: Sequence[RunWrite]) -> tuple[Txn, ...]:
     return (*(write.txn for write in writes), *additions)
 
 
-def in_batches(items: Iterable[T], write_of: Callable[[T], RunWrite]) -> Iterator[list[T]]:
+def in_batches[T](items: Iterable[T], write_of: Callable[[T], RunWrite]) -> Iterator[list[T]]:
     """Split writes into batches that fit a transaction. An oversized write goes alone."""
     batch: list[T] = []
     revisions: dict[bytes, int] = {}

@@ -163,7 +163,7 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     job. `held_limits` are the concurrency limits that its ancestors hold. `earlier_users` count as
     requesters of a workflow too: those of retried runs, and the authors of a schedule or trigger.
     `parameter_types` has its parameters that are not secret. `outer_deadline` is when the workflow
-    around it times out. If it `needs_newer_release`, servers of 0.1 would misread its steps.
+    around it times out.
     `approvers` gave the approvals before a step, also those in the workflows around it.
     """
 
@@ -201,7 +201,6 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     parameter_types: dict[str, ParameterType] = {}
     workflow_timeout_seconds: int = 0
     outer_deadline: str = ""
-    needs_newer_release: bool = False
     approvers: tuple[str, ...] = ()
     revision: str = ""
     log_groups: tuple[str, ...] = ()
@@ -233,6 +232,7 @@ class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
 
     A workflow has `steps`, in the order of `RunSpec.steps`. It `is_aborted` once it was cancelled
     by force, which also stops its clean-up. Once it `is_retried`, its approvals are spent.
+    `retried_as` is the latest retry of a run.
     """
 
     state: State = "PENDING"
@@ -261,6 +261,7 @@ class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     is_aborted: bool = False
     lost_at: str = ""
     is_retried: bool = False
+    retried_as: str = ""
     masked_outputs: tuple[str, ...] | None = None
 
 

@@ -39,7 +39,7 @@ from decube.objects.objects import Companions
 from decube.reconcile.leader import LeaderController
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Awaitable, Callable, Sequence
 
     from decube.access.users import User
     from decube.jobs.schedules.types import Schedule, ScheduleStatus
@@ -102,7 +102,7 @@ class ScheduleTimer:
             return CONFLICT_REQUEUE_S  # the cache is stale, and gets the new version soon
         if upcoming := next_times(schedule, now, 1):
             return _seconds_until(upcoming[0], now)
-        if not schedule.spec.at or schedule.spec.paused:
+        if not schedule.spec.at or schedule.spec.is_paused:
             return None
         end = datetime.fromisoformat(schedule.spec.at) + KEPT_AFTER_LAST_RUN
         if now < end:
@@ -125,6 +125,13 @@ def _seconds_until(time: datetime, now: datetime) -> float:
     return min((time - now).total_seconds(), SLEEP_S_MAX)
 
 
+class _Trigger(NamedTuple):
+    """A user's request to launch a run now."""
+
+    user: User
+    idempotency_key: str
+
+
 class _Miss(NamedTuple):
     """`times` launch times that got no run, from `time` on."""
 
@@ -133,10 +140,23 @@ class _Miss(NamedTuple):
     times: int = 1
 
 
-class ScheduleLauncher:
-    """Queues the runs of schedules, applying their overlap policy and catch-up window."""
+async def _stored_owner(schedule: Schedule) -> User:
+    return schedule.spec.owner
 
-    def __init__(self, schedules: Objects[Schedule], runs: RunSubmitter) -> None:
+
+class ScheduleLauncher:
+    """Queues the runs of schedules, applying their overlap policy and catch-up window.
+
+    `owner_of` returns the user of a schedule's next run, or raises `Denied`.
+    """
+
+    def __init__(
+        self,
+        schedules: Objects[Schedule],
+        runs: RunSubmitter,
+        owner_of: Callable[[Schedule], Awaitable[User]] = _stored_owner,
+    ) -> None:
+        self.owner_of = owner_of
         self._schedules = schedules
         self._runs = runs
 
@@ -176,7 +196,9 @@ class ScheduleLauncher:
             reason = error.message
             await self._record_no_run(schedule, due, reason, [*misses, _Miss(due, reason)])
 
-    async def launch_now(self, schedule: Schedule, now: datetime, user: User) -> Name:
+    async def launch_now(
+        self, schedule: Schedule, now: datetime, user: User, idempotency_key: str = ""
+    ) -> Name:
         """Launch a run manually and return its id.
 
         Raises `Conflict` if the overlap policy forbids it or the schedule has changed, and the
@@ -185,7 +207,9 @@ class ScheduleLauncher:
         unfinished = await self._unfinished_run_ids(schedule)
         if reason := _overlap_conflict(schedule, unfinished):
             raise Conflict(f"schedule {schedule.metadata.name} starts no run now: {reason}")
-        return await self._launch_run(schedule, now, user, unfinished, ())
+        return await self._launch_run(
+            schedule, now, _Trigger(user, idempotency_key), unfinished, ()
+        )
 
     async def reset_to_now(self, schedule: Schedule, now: datetime) -> None:
         """Reset a schedule's last handled time to now, after a clock error. Raises `Conflict`."""
@@ -224,14 +248,16 @@ class ScheduleLauncher:
         self,
         schedule: Schedule,
         time: datetime,
-        triggered_by: User | None,
+        trigger: _Trigger | None,
         unfinished: Sequence[Name],
         misses: Sequence[_Miss],
     ) -> Name:
         metadata, spec = schedule.metadata, schedule.spec
-        user, is_manual = triggered_by or spec.owner, triggered_by is not None
+        user = trigger.user if trigger else await self.owner_of(schedule)
         records = await self._prepare_records(schedule, misses)
-        run = self._new_run(schedule, "" if is_manual else rfc3339(time))
+        run = self._new_run(schedule, "" if trigger else rfc3339(time))
+        if trigger:
+            run = replace(run, idempotency_key=trigger.idempotency_key)
         status = replace(
             _with_misses(schedule.status, misses),
             last_time=rfc3339(time),

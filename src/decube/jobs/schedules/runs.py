@@ -16,7 +16,7 @@ from decube.jobs.runs.storage import RUNS
 from decube.jobs.runs.types import Run, RunRequest, RunSpec
 from decube.jobs.schedules.types import StoredArguments
 from decube.jobs.types import NO_CHOICE, Job, MachineChoice, Notification
-from decube.kit.errors import Corrupt, Denied, Invalid, NotFound
+from decube.kit.errors import Conflict, Corrupt, Denied, Invalid, NotFound
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name, Namespace
 from decube.model.timestamps import rfc3339
@@ -50,6 +50,7 @@ class ScheduledRun(msgspec.Struct, frozen=True, kw_only=True):
     is_alone: bool = False
     notify: tuple[Notification, ...] = ()
     authors: tuple[str, ...] = ()
+    idempotency_key: str = ""
 
 
 class RunSubmitter(Protocol):
@@ -85,6 +86,13 @@ class RunSubmitter(Protocol):
 
     async def cancel(self, run_id: Name, by: User) -> None:
         """Cancel a run, if it is unfinished."""
+        ...
+
+    async def find_by_key(self, user: User, schedule: Schedule, key: str) -> Name | None:
+        """Return the run that a user has triggered with an idempotency key, if any.
+
+        Raises `Conflict` if that run is not of this schedule.
+        """
         ...
 
     async def unset_secrets(self, job: str) -> Sequence[UnsetSecret]:
@@ -156,6 +164,7 @@ class QueueSubmitter:
             is_alone=run.is_alone,
             notify=run.notify,
             earlier_users=run.authors,
+            idempotency_key=run.idempotency_key,
         )
         # The schedule must not refer to a run that another server created with the same id.
         is_new = is_absent(RUNS.key(Namespace(""), run.id))
@@ -169,6 +178,18 @@ class QueueSubmitter:
     async def cancel(self, run_id: Name, by: User) -> None:
         """Cancel a run, if it is unfinished."""
         await self._runs.cancel(run_id, by)
+
+    async def find_by_key(self, user: User, schedule: Schedule, key: str) -> Name | None:
+        """Return the run that a user has triggered with an idempotency key, if any."""
+        run = await self._runs.find_by_key(user, schedule.spec.job, key)
+        if run is None:
+            return None
+        if run.spec.schedule != schedule.metadata.name:
+            raise Conflict(
+                f"run {run.metadata.name} has the same idempotency key, and is not of schedule "
+                f"{schedule.metadata.name}"
+            )
+        return run.metadata.name
 
     async def obstacles(
         self, schedules: Sequence[Schedule], changed: Job
@@ -232,7 +253,7 @@ class QueueSubmitter:
     async def _find_job(self, name: str) -> Job | None:
         try:
             return await self._catalog.get(name)
-        except (NotFound, Invalid, Corrupt):
+        except NotFound, Invalid, Corrupt:
             return None
 
     def _stalled_step_of(self, workflow: str) -> str:

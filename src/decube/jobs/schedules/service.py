@@ -15,6 +15,7 @@ from decube.jobs.definitions.choice_rules import AdmitChoices, admit_any
 from decube.jobs.definitions.listing import list_query
 from decube.jobs.definitions.managed import managed_error
 from decube.jobs.namespaces import GLOBAL, beside
+from decube.jobs.runs.requesters import requesters_behind
 from decube.jobs.schedules.recurrence import cron_step_warnings, parse_date, parse_zone
 from decube.jobs.schedules.types import (
     SCHEDULES,
@@ -25,7 +26,7 @@ from decube.jobs.schedules.types import (
     next_times,
 )
 from decube.jobs.types import MachineChoice
-from decube.kit.errors import DecubeError, Invalid
+from decube.kit.errors import DecubeError, Denied, Invalid
 from decube.kit.tasks import cooperative_batches
 from decube.model.metadata import ObjectMeta, ResourceVersion
 from decube.model.timestamps import rfc3339
@@ -106,10 +107,12 @@ class ScheduleService:
         """Let users change a schedule that has left its repository, or whose source is removed."""
 
         def change(current: Schedule) -> Schedule:
-            source = "" if is_released else current.spec.source
-            return replace(
-                current, spec=replace(current.spec, source=source, has_left=bool(source))
-            )
+            spec = current.spec
+            if is_released:
+                return replace(
+                    current, spec=replace(spec, source="", has_left=False, paused=spec.is_paused)
+                )
+            return replace(current, spec=replace(spec, has_left=True))
 
         await self._objects.update("", name, change)
 
@@ -130,6 +133,12 @@ class ScheduleService:
     async def get(self, name: str) -> Schedule:
         """Read a schedule. Raises `NotFound`."""
         return await self._objects.get("", name)
+
+    async def get_authorized(self, name: str, user: User) -> Schedule:
+        """Read a schedule whose job admits a user. Raises `NotFound` and `Denied`."""
+        schedule = await self.get(name)
+        await self._runs.authorize(schedule.spec.job, user)
+        return schedule
 
     async def list(
         self, limit: int = 0, continue_token: str = "", *, namespace: str = GLOBAL
@@ -158,13 +167,19 @@ class ScheduleService:
 
         Launch times before the update are not caught up. Raises like `create`, and `Conflict`.
         """
-        apply = await self._prepare_update(await self._get_authorized(name, user), change, user)
+        schedule = await self.get_authorized(name, user)
+        if schedule.spec.has_left and not self._source and change.paused is UNSET:
+            change = replace(change, paused=True)  # Only an explicit order resumes it.
+        apply = await self._prepare_update(schedule, change, user)
         return await self._objects.update("", name, apply, expected=expected)
 
     async def set_paused(self, name: str, user: User, *, paused: bool) -> Schedule:
-        """Pause or resume a schedule. Launch times during the pause are not caught up."""
-        if not paused:
-            await self._get_authorized(name, user)
+        """Pause or resume a schedule. Launch times during the pause are not caught up.
+
+        Whoever resumes one that has left its repository, or lost its owner, takes it over.
+        """
+        if not paused and await self._is_abandoned(await self.get_authorized(name, user)):
+            return await self.update(name, ScheduleChange(paused=False), user)
 
         def change(current: Schedule) -> Schedule:
             if current.spec.paused == paused:
@@ -177,12 +192,17 @@ class ScheduleService:
         """Delete a schedule; its runs stay. Return whether it existed."""
         return await self._objects.delete("", name, check=self._reject_managed)
 
-    async def trigger(self, name: str, user: User) -> Name:
+    async def trigger(self, name: str, user: User, idempotency_key: str = "") -> Name:
         """Launch a run of a schedule now, even if it is paused, and return the run's id.
 
-        Raises `NotFound`, and `Conflict` if the overlap policy forbids it.
+        Repeating an `idempotency_key` returns the first run. Raises `NotFound`, and `Conflict` if
+        the overlap policy forbids it.
         """
-        return await self._launcher.launch_now(await self.get(name), self._clock.now(), user)
+        # Read first: a launch after this changes the schedule, which fails a second one.
+        schedule = await self.get(name)
+        if first := await self._runs.find_by_key(user, schedule, idempotency_key):
+            return first
+        return await self._launcher.launch_now(schedule, self._clock.now(), user, idempotency_key)
 
     async def warnings_for(self, job: Job) -> Sequence[str]:
         """Return a warning for each schedule that cannot start with this definition of a job."""
@@ -210,10 +230,14 @@ class ScheduleService:
         except OverflowError:  # the local date is after the year 9999
             return times
 
-    async def _get_authorized(self, name: str, user: User) -> Schedule:
-        schedule = await self.get(name)
-        await self._runs.authorize(schedule.spec.job, user)
-        return schedule
+    async def _is_abandoned(self, schedule: Schedule) -> bool:
+        if schedule.spec.manager:  # It gets a new owner only with its source.
+            return False
+        try:
+            await self._launcher.owner_of(schedule)
+        except Denied:
+            return True
+        return schedule.spec.has_left
 
     async def _prepare_update(
         self, schedule: Schedule, change: ScheduleChange, user: User
@@ -242,13 +266,15 @@ class ScheduleService:
 
         def apply(current: Schedule) -> Schedule:
             self._reject_managed(current)
+            authors = dict.fromkeys((*current.spec.authors, *requesters_behind(user)))
             changed = replace(
                 change.applied_to(current.spec),
                 source=self._source,
                 has_left=False,
                 user=user.name,
                 groups=user.groups,
-                earlier_users=tuple(name for name in current.spec.authors if name != user.name),
+                method=user.method,
+                earlier_users=tuple(name for name in authors if name != user.name),
             )
             if given is not UNSET:
                 changed = replace(changed, arguments=admitted)

@@ -9,7 +9,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from decube.access.users import User
+from decube.access.users import Method, User
 from decube.jobs.namespaces import namespace_of_object, validate_qualified
 from decube.jobs.schedules.recurrence import parse_cron, parse_zone
 from decube.jobs.types import NO_CHOICE, MachineChoice, Notification
@@ -43,10 +43,10 @@ class ScheduleSpec(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Either `cron` with its `time_zone` is set, or `at`, the date of a single run. After an outage,
     only the latest missed time is launched, and only if it is at most `catch_up_seconds` old. Runs
-    belong to `user`, who last changed the schedule, with the `groups` that the user had then.
+    belong to `user`, who last changed the schedule, with the `groups` and login `method` of then.
     `earlier_users` changed it before, and count as requesters of its runs. `notify` adds receivers
     to the job's. Users can only pause, resume and trigger a schedule from a `source`, until it
-    `has_left` the repository.
+    `has_left` the repository. That pauses it, until it returns or a user takes it over.
     """
 
     job: str = ""
@@ -60,6 +60,7 @@ class ScheduleSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     paused: bool = False
     user: str = ""
     groups: tuple[str, ...] = ()
+    method: Method = "token"
     notify: tuple[Notification, ...] = ()
     earlier_users: tuple[str, ...] = ()
     source: str = ""
@@ -71,6 +72,11 @@ class ScheduleSpec(msgspec.Struct, frozen=True, omit_defaults=True):
         return "" if self.has_left else self.source
 
     @property
+    def is_paused(self) -> bool:
+        """Whether its times start no runs."""
+        return self.paused or self.has_left
+
+    @property
     def authors(self) -> tuple[str, ...]:
         """The names of all users who have created or changed the schedule."""
         return tuple(dict.fromkeys(filter(None, (*self.earlier_users, self.user))))
@@ -78,7 +84,7 @@ class ScheduleSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def owner(self) -> User:
         """The user on whose behalf the schedule's runs are queued."""
-        return User(name=self.user, groups=self.groups, method="token")
+        return User(name=self.user, groups=self.groups, method=self.method)
 
 
 class ScheduleStatus(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -138,7 +144,6 @@ SCHEDULES: Final = Kind(
     check_name=partial(validate_qualified, validate_name),
     fields={"namespace": namespace_of_object},
     namespace_of=namespace_of_object,
-    needs_newer_release=lambda schedule: schedule.spec.machines != NO_CHOICE,
 )
 
 
@@ -150,7 +155,7 @@ def is_ahead_of_clock(schedule: Schedule, now: datetime) -> bool:
 def due_time(schedule: Schedule, now: datetime) -> datetime | None:
     """Return the latest launch time that is due and not handled yet, or None."""
     spec, decided = schedule.spec, datetime.fromisoformat(schedule.status.decided_until)
-    if spec.paused:
+    if spec.is_paused:
         return None
     if spec.cron:
         return parse_cron(spec.cron, spec.time_zone).latest(decided, now)
@@ -168,7 +173,7 @@ def times_before(schedule: Schedule, due: datetime, count: int) -> list[datetime
 def next_times(schedule: Schedule, now: datetime, count: int, days: int = 0) -> list[datetime]:
     """Return up to `count` launch times after `now`. With `days`, only the first can be later."""
     spec = schedule.spec
-    if spec.paused:
+    if spec.is_paused:
         return []
     if spec.cron:
         times = islice(parse_cron(spec.cron, spec.time_zone).after(now), count)

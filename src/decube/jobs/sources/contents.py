@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from graphlib import CycleError, TopologicalSorter
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 from msgspec import UNSET
@@ -43,7 +43,6 @@ _DEFINITION_BYTES_MAX: Final = 1 << 20
 _SCHEDULE_STRINGS: Final = frozenset(
     {"name", "job", "cron", "time_zone", "at", "arguments", "machines"}
 )
-_Body = TypeVar("_Body", bound=msgspec.Struct)
 
 
 class JobDefinition(NamedTuple):
@@ -207,7 +206,10 @@ class _FileReader:
         self._contents.warnings.append(f"{message}: {hint}")
 
 
-def _convert(fields: Any, body_type: type[_Body]) -> _Body:  # noqa: ANN401 - what YAML holds
+def _convert[Body: msgspec.Struct](
+    fields: Any,  # noqa: ANN401 - what YAML holds
+    body_type: type[Body],
+) -> Body:
     """Decode a definition as the REST API does, with its messages. Raises `Invalid`."""
     try:
         body = msgspec.json.encode(fields)

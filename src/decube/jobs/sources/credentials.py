@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from decube.jobs.sources.urls import parse_git_url
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import Invalid
+from decube.kit.text import BYTE_ORDER_MARK
 
 if TYPE_CHECKING:
     from decube.jobs.sources.types import SourceSettings
@@ -19,7 +20,8 @@ _FIELDS_OF_KNOWN_HOST: Final = 3
 
 def normalize_text(text: str) -> str:
     """Return a key or a list of hosts as OpenSSH reads it: no BOM, and LF after each line."""
-    return "".join(f"{line}\n" for line in text.removeprefix("\ufeff").strip().splitlines())
+    lines = text.removeprefix(BYTE_ORDER_MARK).strip().splitlines()
+    return "".join(f"{line}\n" for line in lines)
 
 
 def select_credential(settings: SourceSettings, token: str, ssh_key: str) -> str:
@@ -39,7 +41,7 @@ def select_credential(settings: SourceSettings, token: str, ssh_key: str) -> str
             client_context(settings.ca)
         except (OSError, ValueError) as error:
             raise Invalid("ca has no certificate in PEM format", field="ca") from error
-    token = token.removeprefix("\ufeff").strip()
+    token = token.removeprefix(BYTE_ORDER_MARK).strip()
     if len(token) > _LENGTH_MAX or not token.isprintable():
         raise Invalid(f"token is not one line of up to {_LENGTH_MAX} characters", field="token")
     if token and url.scheme == "http" and not _is_loopback(url.host):

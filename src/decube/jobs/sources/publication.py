@@ -26,7 +26,6 @@ from decube.store.types import Delete, KeyRange, Txn
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection
-    from typing import TypeVar
 
     from decube.access.permissions import Verb
     from decube.access.users import User
@@ -38,8 +37,6 @@ if TYPE_CHECKING:
     from decube.jobs.sources.types import Source
     from decube.jobs.types import Job
     from decube.objects.staging import StagedWrites
-
-    _T = TypeVar("_T")
 
 
 class _Owned(NamedTuple):
@@ -158,6 +155,7 @@ class Publication:
         spec, user = schedule.spec, self._user
         return (
             (spec.manager, spec.user, spec.groups) == (self._source, user.name, user.groups)
+            and spec.method == user.method
             and change.applied_to(spec) == spec
             and change.arguments == spec.arguments.plain
         )
@@ -210,7 +208,7 @@ class Publication:
                 return owned
 
 
-async def _find(get: Callable[[str], Awaitable[_T]], name: str) -> _T | None:
+async def _find[T](get: Callable[[str], Awaitable[T]], name: str) -> T | None:
     try:
         return await get(name)
     except NotFound:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Final, Literal
 import msgspec
 from msgspec import UNSET, UnsetType
 
+from decube.jobs.api.rest.actions import REVIEW, Actions, actions_of, check_route
 from decube.jobs.api.rest.authentication import JobNamespace, ListedNamespace
 from decube.jobs.namespaces import namespace_of, qualify
 from decube.jobs.sources.service import SourceChange
@@ -19,6 +20,7 @@ from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, post, put
 
 if TYPE_CHECKING:
+    from decube.jobs.api.authorization import JobAuthorization
     from decube.jobs.sources.service import SourceService
 
 _SOURCES: Final = "/api/v1/jobsources"
@@ -110,8 +112,9 @@ def source_view_of(source: Source) -> SourceView:
 class SourceRoutes:
     """The handlers of the routes that manage sources."""
 
-    def __init__(self, sources: SourceService) -> None:
+    def __init__(self, sources: SourceService, authorization: JobAuthorization) -> None:
         self._sources = sources
+        self._authorization = authorization
 
     @get(_SOURCES, needs("list", RESOURCE), errors=(410, *STORE_ERRORS))
     async def list_job_sources(
@@ -185,6 +188,18 @@ class SourceRoutes:
         """
         source = await self._sources.request_sync(qualify(namespace, name))
         return await self._respond(source, wait)
+
+    @get(f"{_SOURCE}/actions", REVIEW, errors=STORE_ERRORS)
+    async def list_job_source_actions(
+        self, scope: Scope, name: SourceName, namespace: JobNamespace = ""
+    ) -> Actions:
+        """Say whether the user may `sync` a source."""
+
+        async def sync() -> None:
+            route = SourceRoutes.sync_job_source
+            check_route(self._authorization, user_of(scope), route, namespace, name)
+
+        return await actions_of({"sync": sync})
 
     @delete(_SOURCE, needs("delete", RESOURCE, name="name"), errors=(409, *STORE_ERRORS))
     async def delete_job_source(

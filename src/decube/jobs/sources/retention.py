@@ -15,20 +15,20 @@ from decube.jobs.runs.revisions import REVISIONS_PREFIX
 from decube.jobs.runs.storage import RUNS
 from decube.jobs.scripts import SCRIPTS_PREFIX
 from decube.store.pages import read_all
+from decube.store.row_format import RAW
+from decube.store.table import Table, commit, provided
 from decube.store.types import (
     Compare,
     CompareOperator,
     CompareTarget,
-    Delete,
     KeyRange,
     RangeRequest,
-    Txn,
-    has_revision,
 )
 
 if TYPE_CHECKING:
     from decube.store.protocol import Store
 
+_ARCHIVES: Final = Table(SCRIPTS_PREFIX, RAW, "scripts")
 _REFERENCE: Final = re.compile(rb'"sha256": ?"([0-9a-f]{64})"')
 _REVISION: Final = re.compile(rb'"revision": ?"([0-9a-f]{64})"')
 
@@ -42,7 +42,7 @@ class ScriptRetention:
 
     async def sweep(self) -> None:
         """Delete the archives that the last sweep has found unused too."""
-        listing = RangeRequest(range=KeyRange.prefix(SCRIPTS_PREFIX), keys_only=True)
+        listing = RangeRequest(range=_ARCHIVES.keys(), keys_only=True)
         listed = await self._store.range(listing)
         rows = listed.kvs
         used = await self._read_references() if rows else set()
@@ -55,8 +55,8 @@ class ScriptRetention:
             JOBS.scope(), CompareTarget.MOD_REVISION, CompareOperator.LESS, listed.revision + 1
         )
         for key, revision in unused & self._unused:
-            compares = (has_revision(key, revision), no_new_job)
-            await self._store.txn(Txn(compares=compares, success=(Delete(KeyRange(key)),)))
+            deletion = _ARCHIVES.row_at(key).deleting(revision)
+            await commit(self._store, provided(no_new_job), deletion)
         self._unused = unused
 
     async def _read_references(self) -> set[bytes]:

@@ -25,7 +25,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict, Exhausted, NotFound
 from decube.kit.ids import RandomIds
 from decube.model.metadata import ObjectMeta
-from decube.objects.staging import StagedWrites
+from decube.objects.staging import StagedWrites, retry_on_conflict
 
 if TYPE_CHECKING:
     from decube.access.guard import Guard
@@ -148,8 +148,11 @@ class SourceService:
     async def delete(self, name: str, user: User, *, deletes_jobs: bool) -> bool:
         """Remove a source, and release or delete what it has published. Return whether it existed.
 
-        Raises `Denied`, and `Conflict` if a sync has ended in between.
+        Raises `Denied`, and `Conflict` if others keep changing it.
         """
+        return await retry_on_conflict(lambda: self._delete(name, user, deletes_jobs=deletes_jobs))
+
+    async def _delete(self, name: str, user: User, *, deletes_jobs: bool) -> bool:
         stage = self.new_stage()
         if not await self.objects.staged_in(stage).delete("", name):
             return False
@@ -204,7 +207,8 @@ class SourceService:
         given = {name: value for name in names if (value := getattr(change, name)) is not UNSET}
         is_ssh = parse_git_url(given.get("url", old.url)).scheme == "ssh"
         unused = dict.fromkeys(("username", "ca") if is_ssh else ("known_hosts",), "")
-        spec = replace(old, **(unused | given), user=user.name, groups=user.groups)
+        owned = replace(old, user=user.name, groups=user.groups, method=user.method)
+        spec = replace(owned, **(unused | given))
         spec = replace(
             spec, path=normalize_path(spec.path), known_hosts=normalize_text(spec.known_hosts)
         )

@@ -21,7 +21,6 @@ from decube.jobs.namespaces import namespace_of
 from decube.jobs.scripts import scripts_key
 from decube.jobs.sources.types import SOURCES, SyncFailure
 from decube.kit.errors import (
-    Conflict,
     DecubeError,
     Denied,
     Exhausted,
@@ -34,6 +33,7 @@ from decube.kit.offload import LARGE, offload
 from decube.model.timestamps import rfc3339, rfc3339_micro
 from decube.objects.cache import Cache
 from decube.objects.codec import Codec
+from decube.objects.staging import retry_on_conflict
 from decube.reconcile.leader import LeaderController
 from decube.store.types import KeyRange, Put, RangeRequest, Txn, has_revision
 
@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
+    from decube.access.users import User
     from decube.config.sections.jobs import GitSettings
     from decube.jobs.sources.contents import Contents
     from decube.jobs.sources.service import SourceService
@@ -52,7 +53,6 @@ if TYPE_CHECKING:
 
 _WORKERS: Final = 4
 _BUSY_REQUEUE_S: Final = 0.2
-_ATTEMPTS_MAX: Final = 3
 _WARNINGS_MAX: Final = 20
 _MESSAGE_LENGTH_MAX: Final = 2000
 _REASONS: Final = {
@@ -145,18 +145,12 @@ class SourceSyncer:
 
     async def _sync(self, sync: _Sync) -> None:
         source = sync.source
-        self._sources.authorize_owner(source.metadata.name, source.spec.owner)
+        owner = await self._sources.services.owners.current(source.spec.owner)
+        self._sources.authorize_owner(source.metadata.name, owner)
         if (contents := await self._fetch(sync)) is None:
             await self._record_no_change(source)
             return
-        for attempt in range(1, _ATTEMPTS_MAX + 1):
-            try:
-                await self._publish(sync, contents)
-            except Conflict as error:
-                if attempt == _ATTEMPTS_MAX or "reason" in error.details:
-                    raise
-            else:
-                return
+        await retry_on_conflict(lambda: self._publish(sync, contents, owner))
 
     async def _fetch(self, sync: _Sync) -> Contents | None:
         """Return the contents of the source's commit; None if they are published already."""
@@ -183,8 +177,8 @@ class SourceSyncer:
             raise Unavailable(f"the server cannot run git: {system_reason(error)}") from error
         return await offload(LARGE, read_contents, source, tree)
 
-    async def _publish(self, sync: _Sync, contents: Contents) -> None:
-        source, name, owner = sync.source, sync.source.metadata.name, sync.source.spec.owner
+    async def _publish(self, sync: _Sync, contents: Contents, owner: User) -> None:
+        source, name = sync.source, sync.source.metadata.name
         stage = self._sources.new_stage()
         publication = self._sources.new_publication(stage, name, owner)
         await publication.publish(source, sync.commit, contents)

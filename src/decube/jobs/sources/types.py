@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from decube.access.users import User
+from decube.access.users import Method, User
 from decube.jobs.namespaces import namespace_of_object, validate_qualified
 from decube.jobs.sources.urls import parse_git_url, validate_path, validate_ref
 from decube.kit.errors import Invalid
@@ -54,11 +54,12 @@ class SourceSpec(SourceSettings, frozen=True, kw_only=True, omit_defaults=True):
     credential: str = ""
     user: str = ""
     groups: tuple[str, ...] = ()
+    method: Method = "token"
 
     @property
     def owner(self) -> User:
         """The user with whose rights the source publishes."""
-        return User(name=self.user, groups=self.groups, method="token")
+        return User(name=self.user, groups=self.groups, method=self.method)
 
 
 class SyncFailure(msgspec.Struct, frozen=True):

@@ -38,7 +38,7 @@ class JobSources:
         self._retention = ScriptRetention(store)
         directory = data_directory.absolute() / "job-sources"
         self._syncer = SourceSyncer(store, service, settings, directory, self._clock)
-        self.routes = SourceRoutes(service)
+        self.routes = SourceRoutes(service, service.services.authorization)
         self.problems = ProblemSource(
             name=RESOURCE,
             find=self._find_problems,

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.access.namespace_trust import NamespaceTrust
 from decube.jobs.admission import read_namespace
 from decube.jobs.artifacts.storage import FILES_FOLDER, upload_folders
 from decube.jobs.runs.dispatch.queue import run_id_of
@@ -74,6 +75,7 @@ class JobContent:
         state, is_terminating = await read_namespace(self._store, namespace)
         if state.uid != uid or not state.deletion_timestamp:
             raise Conflict(f"the namespace {namespace} is not being deleted")
+        await NamespaceTrust(self._store).note_deletion(namespace)
         unfinished = list(self._services.dispatcher.runs.select("namespace", namespace))
         await self._cancel([run_id_of(entry) for entry in unfinished])
         await self._delete_definitions(namespace, is_terminating)
@@ -84,6 +86,7 @@ class JobContent:
         for folder in await upload_folders(self._services.logs.storage.location, namespace):
             await self._delete_folder(folder)
         await self._withdraw_grants(namespace)
+        await self._services.dispatcher.known.withdraw(namespace)
         self._meter.forget(namespace)
         return {}
 

@@ -11,7 +11,8 @@ from decube.jobs.notifications.failures import FAILURES_PREFIX
 from decube.jobs.schedules.types import SCHEDULES
 from decube.jobs.scripts import SCRIPTS_PREFIX
 from decube.jobs.sources.types import SOURCES
-from decube.jobs.triggers.types import DELIVERIES_PREFIX, TRIGGERS
+from decube.jobs.triggers.rows import DELIVERIES
+from decube.jobs.triggers.types import TRIGGERS
 from decube.store.types import KeyRange
 
 _KINDS: Final = (SOURCES, SCHEDULES, TRIGGERS, JOBS, JOB_SECRETS, SHARED_SECRETS)
@@ -28,5 +29,5 @@ def record_ranges(namespace: str) -> list[KeyRange]:
 
     They also have the keys `NAME/ID` of a global object that is called like the namespace.
     """
-    prefixes = (DELIVERIES_PREFIX, FAILURES_PREFIX)
+    prefixes = (DELIVERIES.prefix, FAILURES_PREFIX)
     return [KeyRange.prefix(prefix + f"{namespace}/".encode()) for prefix in prefixes]

@@ -7,7 +7,6 @@ sender's spelling: the version `1.10` never becomes `1.1`.
 
 from __future__ import annotations
 
-import codecs
 import re
 from typing import Final
 from urllib.parse import unquote_to_bytes
@@ -15,6 +14,7 @@ from urllib.parse import unquote_to_bytes
 import msgspec
 
 from decube.kit.errors import Invalid
+from decube.kit.text import decode
 from decube.model.names import quoted
 
 PATH_LENGTH_MAX: Final = 256
@@ -60,6 +60,12 @@ def matches(pattern: str, value: str) -> bool:
     return True
 
 
+def _parse_root(body: bytes) -> msgspec.Raw:
+    # An invalid byte, as in the message of a commit, fails only the value that has it.
+    text = decode(body, errors="surrogateescape")
+    return _decode_any(text.encode(errors="surrogateescape"))
+
+
 class Payload:
     """The body of a webhook, which must be JSON only if a value is read."""
 
@@ -67,7 +73,7 @@ class Payload:
         # The content type is not signed, so the body itself decides.
         if body.startswith(_FORM_FIELD):
             body = unquote_to_bytes(body.removeprefix(_FORM_FIELD).replace(b"+", b" "))
-        self._body = body.removeprefix(codecs.BOM_UTF8)
+        self._body = body
         self._root: msgspec.Raw | None = None
         self._members: dict[tuple[str, ...], dict[str, msgspec.Raw]] = {}
 
@@ -78,7 +84,7 @@ class Payload:
         """
         keys = parse_path(path)
         try:
-            node = self._root = self._root or _decode_any(self._body)
+            node = self._root = self._root or _parse_root(self._body)
             for depth, key in enumerate(keys):
                 if (child := self._members_of(node, keys[:depth]).get(key)) is None:
                     return None
@@ -86,7 +92,7 @@ class Payload:
             text = bytes(node).decode().strip()
             if text.startswith('"'):
                 return msgspec.json.decode(text, type=str)
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        except (msgspec.DecodeError, ValueError, RecursionError) as error:
             raise Invalid(f"cannot read {path}: the payload is not JSON in UTF-8") from error
         return None if text == "null" else text
 

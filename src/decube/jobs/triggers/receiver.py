@@ -21,13 +21,11 @@ from decube.jobs.namespaces import namespace_of
 from decube.jobs.runs.storage import RUNS
 from decube.jobs.runs.types import RunRequest
 from decube.jobs.triggers.payloads import Payload, matches
+from decube.jobs.triggers.rows import DELIVERIES, DeliveryRecord
 from decube.jobs.triggers.types import (
     TRIGGERS,
-    DeliveryRecord,
     Result,
     Trigger,
-    decode_record,
-    delivery_key,
 )
 from decube.kit.errors import Conflict, DecubeError, Invalid, NotFound, Unauthenticated
 from decube.kit.offload import estimate_json_cost, offload
@@ -39,11 +37,13 @@ from decube.notifications.webhook_signatures import (
     verify_standard,
 )
 from decube.objects.objects import Companions
-from decube.store.types import KeyRange, Put, RangeRequest, Txn, is_absent
+from decube.store.table import RowDamaged, TableWrite, commit
+from decube.store.types import RangeRequest, is_absent
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Awaitable, Callable, Mapping
 
+    from decube.access.users import User
     from decube.jobs.runs.service import RunService
     from decube.jobs.triggers.service import TriggerService
     from decube.jobs.triggers.types import TriggerSpec
@@ -70,8 +70,15 @@ class VerifiedDelivery(msgspec.Struct, frozen=True):
     body: bytes
 
 
+async def _as_stored(owner: User) -> User:
+    return owner
+
+
 class DeliveryReceiver:
-    """Verifies and handles deliveries. `counts` has their number by trigger and result."""
+    """Verifies and handles deliveries. `counts` has their number by trigger and result.
+
+    `current_owner` applies revocations to the owner of a trigger, and can raise `Denied`.
+    """
 
     def __init__(
         self,
@@ -86,6 +93,7 @@ class DeliveryReceiver:
         self._triggers = triggers
         self._runs = runs
         self._clock = clock
+        self.current_owner: Callable[[User], Awaitable[User]] = _as_stored
         self.counts: Counter[tuple[str, str]] = Counter()
 
     async def verify(
@@ -116,7 +124,7 @@ class DeliveryReceiver:
         except DecubeError as error:
             self.counts[name, "rejected" if isinstance(error, Unauthenticated) else "failed"] += 1
             raise
-        return VerifiedDelivery(trigger, delivery_key(name, digest), body)
+        return VerifiedDelivery(trigger, DELIVERIES.row(f"{name}/{digest}").key, body)
 
     async def handle(self, delivery: VerifiedDelivery) -> DeliveryResult:
         """Start a delivery's run, unless it is a duplicate or ignored.
@@ -174,7 +182,8 @@ class DeliveryReceiver:
         self, delivery: VerifiedDelivery, arguments: dict[str, str]
     ) -> DeliveryResult:
         trigger, run_id = delivery.trigger, self._runs.new_id()
-        self._triggers.authorize(trigger.spec.owner, trigger.spec.job)
+        owner = await self.current_owner(trigger.spec.owner)
+        self._triggers.authorize(owner, trigger.spec.job)
         request = RunRequest(
             job=trigger.spec.job,
             arguments=arguments,
@@ -182,29 +191,31 @@ class DeliveryReceiver:
             trigger=trigger.metadata.name,
             earlier_users=trigger.spec.earlier_users,
         )
+        record = self._record_write(delivery, run_id)
         companions = Companions(
-            compares=(is_absent(delivery.key), is_absent(RUNS.key(Namespace(""), run_id))),
-            writes=(self._record_write(delivery, run_id),),
+            compares=(*record.compares, is_absent(RUNS.key(Namespace(""), run_id))),
+            writes=record.operations,
         )
-        await self._runs.queue(trigger.spec.owner, request, run_id=run_id, companions=companions)
+        await self._runs.queue(owner, request, run_id=run_id, companions=companions)
         return DeliveryResult("started", run_id)
 
     async def _drop(self, delivery: VerifiedDelivery) -> DeliveryResult:
         """Record a delivery without a run, so that it cannot be replayed after the pause."""
-        txn = Txn(compares=(is_absent(delivery.key),), success=(self._record_write(delivery, ""),))
-        if not (await self._store.txn(txn)).succeeded:
+        if not await commit(self._store, self._record_write(delivery, "")):
             raise Conflict("the delivery has been handled already")
         return DeliveryResult("ignored", reason="the trigger is paused")
 
-    def _record_write(self, delivery: VerifiedDelivery, run_id: str) -> Put:
+    def _record_write(self, delivery: VerifiedDelivery, run_id: str) -> TableWrite:
         record = DeliveryRecord(rfc3339(self._clock.now()), run_id)
-        return Put(delivery.key, msgspec.json.encode(record))
+        return DELIVERIES.row_at(delivery.key).creating(record)
 
     async def _find_duplicate(self, key: bytes) -> DeliveryResult | None:
-        rows = (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs
-        if not rows:
+        try:
+            record = await DELIVERIES.row_at(key).get(self._store)
+        except RowDamaged:
+            return DeliveryResult("duplicate", reason="its record is damaged")
+        if record is None:
             return None
-        record = decode_record(rows[0].value)
         return DeliveryResult("duplicate", record.run, f"it first arrived at {record.received_at}")
 
     async def _report(self, trigger: Trigger, result: DeliveryResult) -> None:

@@ -12,25 +12,20 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from msgspec.structs import replace
 
-from decube.jobs.triggers.types import (
-    DELIVERIES_PREFIX,
-    REVOCATIONS_PREFIX,
-    TRIGGERS,
-    Trigger,
-    revocation_key,
-)
+from decube.jobs.triggers.rows import DELIVERIES, REVOCATIONS
+from decube.jobs.triggers.types import TRIGGERS, Trigger
+from decube.kit.documents.unknown_fields import keep_unknown_fields
 from decube.model.recovery import decode_object, rows_with_prefix
-from decube.objects.unknown_fields import keep_unknown_fields
 
 if TYPE_CHECKING:
     from decube.model.recovery import RecoveryPlan, Rollback
 
-TRIGGER_PREFIXES: Final = (TRIGGERS.prefix(), DELIVERIES_PREFIX, REVOCATIONS_PREFIX)
+TRIGGER_PREFIXES: Final = (TRIGGERS.prefix(), DELIVERIES.prefix, REVOCATIONS.prefix)
 
 
 def plan_triggers(rollback: Rollback, plan: RecoveryPlan) -> None:
     """Add the repairs of triggers and their delivery records to a recovery plan."""
-    for prefix in (DELIVERIES_PREFIX, REVOCATIONS_PREFIX):
+    for prefix in (DELIVERIES.prefix, REVOCATIONS.prefix):
         rows = rows_with_prefix(prefix, rollback.later)
         plan.writes |= {key: value for key, value in rows.items() if key not in rollback.restored}
     for key, value in rows_with_prefix(TRIGGERS.prefix(), rollback.restored).items():
@@ -57,7 +52,7 @@ def _repair(
     name, spec, status = trigger.metadata.name, trigger.spec, trigger.status
     if later is not None and later.spec.paused:
         spec = replace(spec, paused=True)
-    if spec.secrets and revocation_key(spec) in (rollback.later or {}):
+    if spec.secrets and REVOCATIONS.row(spec.secret_id).key in (rollback.later or {}):
         spec = replace(spec, secrets="", previous_secret_expires_at="")
         message = (
             f"its secret stays revoked: `decube jobs triggers rotate {name}` creates a new one"

@@ -6,15 +6,16 @@ GitHub's signature has no time: its record stays until the secret is no longer v
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
-from decube.jobs.triggers.types import DELIVERIES_PREFIX, decode_record
+from decube.jobs.triggers.rows import DELIVERIES
 from decube.kit.errors import Corrupt, Invalid, NotFound
 from decube.model.recovery import key_suffix
 from decube.model.timestamps import rfc3339
 from decube.store.pages import read_all
-from decube.store.types import Delete, KeyRange, Txn
+from decube.store.table import RowDamaged, TableWrite, commit
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -52,25 +53,26 @@ class DeliveryRetention:
     async def collect(self, now: datetime) -> None:
         """Delete all expired records."""
         cutoffs: dict[str, str] = {}
-        deletions: list[Delete] = []
-        async for row in read_all(self._store, KeyRange.prefix(DELIVERIES_PREFIX)):
-            name = key_suffix(row.key, DELIVERIES_PREFIX).rpartition("/")[0]
+        deletions: list[TableWrite] = []
+        async for row in read_all(self._store, DELIVERIES.keys()):
+            name = key_suffix(row.key, DELIVERIES.prefix).rpartition("/")[0]
             if name not in cutoffs:
                 cutoffs[name] = await self._cutoff(name, now)
-            if "" < decode_record(row.value).received_at < cutoffs[name]:
-                deletions.append(Delete(KeyRange(row.key)))
+            with suppress(RowDamaged):
+                if "" < DELIVERIES.decode(row).value.received_at < cutoffs[name]:
+                    deletions.append(DELIVERIES.row_at(row.key).discarding())
             if len(deletions) == _DELETIONS_MAX:
-                await self._store.txn(Txn(success=tuple(deletions)))
+                await commit(self._store, *deletions)
                 deletions.clear()
         if deletions:
-            await self._store.txn(Txn(success=tuple(deletions)))
+            await commit(self._store, *deletions)
 
     async def _cutoff(self, name: str, now: datetime) -> str:
         """Return the time before which a trigger's records have expired; "" keeps all."""
         cutoff = rfc3339(now - RETENTION_MIN)
         try:
             spec = (await self._triggers.get("", name)).spec
-        except (NotFound, Invalid):
+        except NotFound, Invalid:
             return cutoff
         except Corrupt:
             return ""

@@ -20,13 +20,14 @@ from msgspec.structs import replace
 from decube.jobs.definitions.choice_rules import AdmitChoices, admit_any
 from decube.jobs.definitions.listing import list_query
 from decube.jobs.namespaces import GLOBAL, beside
+from decube.jobs.runs.requesters import requesters_behind
+from decube.jobs.triggers.rows import REVOCATIONS
 from decube.jobs.triggers.types import (
     TRIGGERS,
     PayloadCondition,
     Scheme,
     Trigger,
     TriggerSpec,
-    revocation_key,
 )
 from decube.jobs.types import MachineChoice
 from decube.kit.errors import Conflict, Corrupt, DecubeError, Denied, Invalid, NotFound
@@ -35,7 +36,7 @@ from decube.model.names import quoted
 from decube.model.timestamps import rfc3339
 from decube.notifications.webhook_signatures import SECRET_PREFIX, decode_secret
 from decube.objects.objects import Companions
-from decube.store.types import Put, Txn
+from decube.store.table import TableWrite, commit
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -74,8 +75,10 @@ class TriggerChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
         """Return `spec` with this update applied, and with `user` as its owner."""
         names = TriggerChange.__struct_fields__
         given = {name: value for name in names if (value := getattr(self, name)) is not UNSET}
-        earlier = tuple(sorted({*spec.earlier_users, spec.user} - {"", user.name}))
-        return replace(spec, user=user.name, groups=user.groups, earlier_users=earlier, **given)
+        authors = {*spec.earlier_users, spec.user, *requesters_behind(user)}
+        earlier = tuple(sorted(authors - {"", user.name}))
+        owned = replace(spec, user=user.name, groups=user.groups, method=user.method)
+        return replace(owned, earlier_users=earlier, **given)
 
 
 class TriggerCreation(TriggerChange, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -201,9 +204,9 @@ class TriggerService:
         """Delete a trigger; its runs stay. Return whether it existed. Raises `Conflict`."""
         try:
             old = await self.get(name)
-        except (NotFound, Corrupt, Invalid):
+        except NotFound, Corrupt, Invalid:
             return await self._objects.delete("", name)
-        await self._store.txn(Txn(success=(_revocation_of(old.spec),)))
+        await commit(self._store, _revocation_of(old.spec))
         return await self._objects.delete("", name, check=partial(_require_same_spec, old))
 
     async def warnings_for(self, job: Job) -> Sequence[str]:
@@ -314,7 +317,7 @@ class TriggerService:
             return replace(current, spec=spec)
 
         is_rotated = spec.secret_id != old.spec.secret_id
-        companions = Companions(writes=(_revocation_of(old.spec),) if is_rotated else ())
+        companions = Companions(writes=_revocation_of(old.spec).operations if is_rotated else ())
         return await self._objects.update("", old.metadata.name, change, companions=companions)
 
 
@@ -323,8 +326,8 @@ def _require_same_spec(old: Trigger, current: Trigger) -> None:
         raise Conflict(f"trigger {old.metadata.name} has just been changed: try again")
 
 
-def _revocation_of(spec: TriggerSpec) -> Put:
-    return Put(revocation_key(spec), b"{}")
+def _revocation_of(spec: TriggerSpec) -> TableWrite:
+    return REVOCATIONS.row(spec.secret_id).overwriting(b"{}")
 
 
 def _validate_secret(secret: str, scheme: Scheme) -> None:

@@ -7,14 +7,14 @@ from typing import Final, Literal
 
 import msgspec
 
-from decube.access.users import User
+from decube.access.users import Method, User
 from decube.jobs.namespaces import namespace_of_object, validate_qualified
 from decube.jobs.triggers.payloads import parse_path
 from decube.jobs.types import NO_CHOICE, MachineChoice
 from decube.kit.errors import Invalid
 from decube.model.metadata import Resource
 from decube.model.names import validate_name
-from decube.objects.kind import ROOT, Kind
+from decube.objects.kind import Kind
 
 Scheme = Literal["standard", "github"]
 """How deliveries are signed; see `webhook_signatures`."""
@@ -25,9 +25,6 @@ FROM_PAYLOAD_MAX: Final = 50
 CONDITIONS_MAX: Final = 20
 PATTERNS_MAX: Final = 20
 PATTERN_LENGTH_MAX: Final = 256
-DELIVERIES_PREFIX: Final = f"{ROOT}trigger-deliveries/".encode()
-REVOCATIONS_PREFIX: Final = f"{ROOT}trigger-revocations/".encode()
-"""Each replaced or deleted secret leaves a key, so that no restore makes it valid again."""
 
 
 class PayloadCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -61,6 +58,7 @@ class TriggerSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     paused: bool = False
     user: str = ""
     groups: tuple[str, ...] = ()
+    method: Method = "token"
     earlier_users: tuple[str, ...] = ()
     secrets: str = ""
     secret_id: str = ""
@@ -70,7 +68,7 @@ class TriggerSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def owner(self) -> User:
         """The user on whose behalf the trigger's runs are queued."""
-        return User(name=self.user, groups=self.groups, method="token")
+        return User(name=self.user, groups=self.groups, method=self.method)
 
 
 class TriggerStatus(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -91,13 +89,6 @@ class Trigger(Resource, frozen=True, rename="camel", omit_defaults=True):
 
     spec: TriggerSpec = TriggerSpec()
     status: TriggerStatus = TriggerStatus()
-
-
-class DeliveryRecord(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Marks a delivery as handled. `run` is "" if it arrived during a pause."""
-
-    received_at: str = ""
-    run: str = ""
 
 
 def validate_trigger(trigger: Trigger) -> None:
@@ -138,23 +129,4 @@ TRIGGERS: Final = Kind(
     check_name=partial(validate_qualified, validate_name),
     fields={"namespace": namespace_of_object},
     namespace_of=namespace_of_object,
-    needs_newer_release=lambda trigger: trigger.spec.machines != NO_CHOICE,
 )
-
-
-def delivery_key(trigger: str, digest: str) -> bytes:
-    """Return the store key of a delivery's record."""
-    return DELIVERIES_PREFIX + f"{trigger}/{digest}".encode()
-
-
-def revocation_key(spec: TriggerSpec) -> bytes:
-    """Return the store key that marks a trigger's current secret as revoked."""
-    return REVOCATIONS_PREFIX + spec.secret_id.encode()
-
-
-def decode_record(value: bytes) -> DeliveryRecord:
-    """Decode the record of a delivery. An unreadable one still marks it as handled."""
-    try:
-        return msgspec.json.decode(value, type=DeliveryRecord)
-    except msgspec.DecodeError:
-        return DeliveryRecord()

@@ -70,7 +70,7 @@ def decide(run: Run, decision: Decision, now: datetime) -> Run:
             f"comment must be one line of at most {COMMENT_LENGTH_MAX} characters", field="comment"
         )
     approval = _approval_of(run, name)
-    _authorize(run, approval, decision)
+    authorize_decision(run, name, user)
     status = next((status for status in run.status.steps if status.name == name), StepStatus(name))
     state: StepState = "SUCCEEDED" if decision.is_approved else "FAILED"
     is_repeated = (status.state, status.decided_by) == (state, user.name)
@@ -145,9 +145,11 @@ def _approval_of(run: Run, name: str) -> Approval:
     return approvals[name]
 
 
-def _authorize(run: Run, approval: Approval, decision: Decision) -> None:
-    user, groups = decision.user, ", ".join(approval.groups)
-    denial = f"{user.name} may not decide on step {decision.step}"
+def authorize_decision(run: Run, step: str, user: User) -> None:
+    """Raise `Denied` unless a user is an approver of a step. Raises `NotFound`."""
+    approval = _approval_of(run, step)
+    groups = ", ".join(approval.groups)
+    denial = f"{user.name} may not decide on step {step}"
     is_requester = {user.name, *requesters_behind(user)} & {run.spec.user, *run.spec.earlier_users}
     if is_requester and not approval.allow_requester:
         hint = f"`decube jobs cancel {run.metadata.name}` withdraws the request"

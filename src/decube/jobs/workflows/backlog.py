@@ -8,14 +8,14 @@ start does not reconcile the rest of the queue.
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Mapping, Sequence
 
-_Limit: TypeAlias = tuple[str, int]
+type _Limit = tuple[str, int]
 """A name and a size, because jobs can give the limit of a label different sizes."""
-_Rank: TypeAlias = tuple[int, str]
+type _Rank = tuple[int, str]
 """The negated priority, and the id of the run, which sorts by age."""
 
 

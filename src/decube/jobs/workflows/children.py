@@ -160,7 +160,6 @@ def _as_run_of_job(spec: RunSpec, name: str, parent: Run) -> RunSpec:
     return replace(
         spec,
         machine_labels=workflow.machine_labels,
-        needs_newer_release=spec.needs_newer_release or bool(workflow.machine_labels),
         secret_parameters=secret,
         held_limits=held,
         earlier_users=workflow.earlier_users,

@@ -6,7 +6,7 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Final
 
 from decube.model.names import quoted
-from decube.model.run_states import FAILED_RUN_STATES
+from decube.model.runs import FAILED_RUN_STATES
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

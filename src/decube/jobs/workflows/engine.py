@@ -91,6 +91,7 @@ class WorkflowEngine:
     async def run(self) -> None:
         """Drive workflows until cancelled."""
         await self._sessions.cache.wait_until_loaded()
+        await self._dispatcher.known.cache.wait_until_loaded()
         await self._queue.limits.jobs.wait_until_loaded()
         runs = list_and_watch(self._runs, self._enqueue)
         jobs = list_and_watch(self._queue.limits.jobs, self._enqueue_for_jobs)
@@ -220,7 +221,8 @@ class WorkflowEngine:
                 ended[child_id] = child
         unservable = {child: self._unservable_reason(child) for child in active}
         started = frozenset(filter(self._has_started, active))
-        return Snapshot(ended, self._sessions.offers(), unservable, self._clock.now(), started)
+        offers, absent = self._sessions.offers(), self._dispatcher.known.absent_offers()
+        return Snapshot(ended, offers, unservable, self._clock.now(), started, absent)
 
     def _has_started(self, run_id: str) -> bool:
         if (entry := self._runs.get(run_key(run_id))) is None:

@@ -14,6 +14,7 @@ awaits approval again, and their queued runs are withdrawn.
 from __future__ import annotations
 
 from datetime import datetime
+from types import MappingProxyType
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
@@ -57,7 +58,8 @@ class Snapshot(NamedTuple):
     `ended` has the children that have finished, by id; None means that the store has no such run.
     `executors` has the labels that each connected executor offers. `unservable` says for each
     pending child that is bound to a machine why that machine cannot take it, if it cannot.
-    `started` has the active children that have left the queue.
+    `started` has the active children that have left the queue. `absent` is like `executors`, for
+    the known ones that are not connected.
     """
 
     ended: Mapping[str, Run | None]
@@ -65,6 +67,7 @@ class Snapshot(NamedTuple):
     unservable: Mapping[str, str]
     now: datetime
     started: frozenset[str] = frozenset()
+    absent: Mapping[str, Mapping[str, str]] = MappingProxyType({})
 
 
 class Plan(NamedTuple):
@@ -124,7 +127,7 @@ class _Planner:
         self._expiry = ApprovalExpiry(
             run.metadata.name, self._gates, self._statuses, started, snapshot.now
         )
-        self._machines = MachineSelector(run, self._statuses, snapshot.executors)
+        self._machines = MachineSelector(run, self._statuses, snapshot.executors, snapshot.absent)
         self._recorder = Recorder(run, self._gates)
         self._time_limit = TimeLimit(run, snapshot.now)
         self._children: list[Run] = []
@@ -369,8 +372,7 @@ class _Planner:
             reason = shortened(error.message)
             return replace(entry, state="FAILED", finished_at=self._timestamp, reason=reason)
         if child.spec.is_workflow and (deadline := self._time_limit.deadline_for(step)):
-            spec = replace(child.spec, outer_deadline=deadline, needs_newer_release=True)
-            child = replace(child, spec=spec)
+            child = replace(child, spec=replace(child.spec, outer_deadline=deadline))
         self._children.append(child)
         self._child_bytes += len(msgspec.json.encode(child))
         return replace(entry, id=metadata.name, state="RUNNING")
@@ -396,7 +398,10 @@ class _Planner:
             return replace(entry, absent_since="")
         since = entry.absent_since or self._timestamp
         if self._has_waited(fan_out, since):
-            self._expirations[entry.id] = f"{reason} (waited {fan_out.wait_seconds} seconds)"
+            reason = f"{reason} (waited {fan_out.wait_seconds} seconds)"
+            if entry.executor in self._snapshot.absent:
+                reason += "; if it is gone for good, use `decube executor remove`"
+            self._expirations[entry.id] = reason
         return replace(entry, absent_since=since)
 
     def _interrupted(self, status: StepStatus, state: StepState) -> StepStatus:

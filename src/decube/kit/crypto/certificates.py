@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ipaddress
-import json
 import warnings
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -16,6 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from decube.kit.crypto.summary import ValidityPeriod
+from decube.kit.text import encoding_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -132,7 +132,7 @@ def _validate_pem(pem: bytes) -> None:
             "the file is DER, not PEM: convert it with `openssl x509 -inform der` or `openssl pkey "
             "-inform der`"
         )
-    encoding = json.detect_encoding(pem)
+    encoding = encoding_of(pem)
     if encoding != "utf-8":
         name = "with a byte-order mark" if encoding == "utf-8-sig" else f"as {encoding.upper()}"
         raise ValueError(f"the file is saved {name}: save it as ASCII")
@@ -211,7 +211,7 @@ def is_ca_certificate(certificate: x509.Certificate) -> bool:
     """Return whether a certificate has the CA bit. It has none if its extensions are malformed."""
     try:
         return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
-    except (x509.ExtensionNotFound, ValueError):
+    except x509.ExtensionNotFound, ValueError:
         return False
 
 

@@ -122,5 +122,5 @@ def _decode_base64_or_empty(encrypted: object) -> bytes:
     try:
         # Several times faster than `b64decode`, which takes longer than the decryption.
         return msgspec.convert(encrypted if isinstance(encrypted, str) else "", bytes)
-    except (msgspec.ValidationError, ValueError):
+    except msgspec.ValidationError, ValueError:
         return b""

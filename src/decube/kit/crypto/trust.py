@@ -1,8 +1,7 @@
 """The TLS contexts of all clients, which accept the same certificates as Go's `crypto/x509`.
 
-Users have CAs that kubectl and kube-apiserver accept. Python's defaults differ by version: 3.13
-rejects certificates that lack extensions such as the key usage or the authority key identifier, and
-earlier versions trust only self-signed certificates of a bundle.
+Users have CAs that kubectl and kube-apiserver accept. By default, Python rejects certificates that
+lack extensions such as the key usage or the authority key identifier.
 """
 
 from __future__ import annotations
@@ -64,7 +63,6 @@ def client_context(ca_pem: str | None = None, *, ca_file: Path | None = None) ->
                 context.load_verify_locations(bundle)
                 break
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     return context
 
 

@@ -9,7 +9,6 @@ outside of strings. A few passes of `bytes` methods make it, at about a nanoseco
 
 from __future__ import annotations
 
-import json
 import re
 from array import array
 from itertools import accumulate, islice
@@ -27,6 +26,7 @@ from decube.kit.documents.limits import (
     shorten_for_message,
     too_many_values_error,
 )
+from decube.kit.text import decode
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -131,7 +131,7 @@ def _bytes_outside_strings(content: bytes, deleted: bytes) -> bytes:
 
 def _replace_invalid_utf8(content: bytes) -> bytes:
     """Return a text as UTF-8, with U+FFFD for invalid bytes and for halves of surrogate pairs."""
-    text = content.decode(json.detect_encoding(content), "replace")
+    text = decode(content, errors="replace")
     # UTF-8 has no byte 0xFF, so it can stand for an escaped backslash.
     hidden = text.encode().replace(b"\\\\", b"\xff\xff")
     return _LONE_SURROGATE.sub(lambda _: _REPLACEMENT, hidden).replace(b"\xff", b"\\")

@@ -42,14 +42,14 @@ def find_lost_text(text: str, *, is_strict: bool = False) -> list[LostText]:
         try:
             events = parse_yaml_events(text, is_lenient=is_lenient)
             found.extend(_find_in_events(text, events, is_strict=is_strict))
-        except (yaml.YAMLError, ValueError):
+        except yaml.YAMLError, ValueError:
             continue
         break
     return sorted(found)
 
 
 def _find_in_events(text: str, events: Iterator[Any], *, is_strict: bool) -> Iterator[LostText]:
-    lines = _LINE_BREAK.split(text.removeprefix("\ufeff") + "\n")
+    lines = _LINE_BREAK.split(text + "\n")
     unused: dict[str, LostText] = {}
     defined: set[str] = set()
     for event in filter(_is_node, events):

@@ -26,6 +26,7 @@ from decube.kit.documents.limits import (
     shorten_for_message,
     too_many_values_error,
 )
+from decube.kit.text import BYTE_ORDER_MARK
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -53,7 +54,7 @@ def parse_yaml_events(text: str, *, is_lenient: bool = False) -> Iterator[Any]:
     accepts `{key:}` and a block that starts with a tab.
     """
     # Files that were concatenated keep their byte-order marks.
-    text = text.removeprefix("\ufeff").replace("\n\ufeff", "\n")
+    text = text.removeprefix(BYTE_ORDER_MARK).replace(f"\n{BYTE_ORDER_MARK}", "\n")
     if end := _end_of_json(text):
         yield from _json_events(text[:end])
         text = "\n" * text.count("\n", 0, end) + text[end:]
@@ -79,7 +80,7 @@ def _end_of_json(text: str) -> int:
     while text.startswith(("{", "["), end):
         try:
             end = _skip_whitespace(text, decoder.raw_decode(text, end)[1])
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return 0
         if end == len(text) or text.startswith("\n---", end - 1):
             return end

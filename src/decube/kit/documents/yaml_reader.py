@@ -12,7 +12,7 @@ from typing import Any, Final, Self
 
 import yaml
 
-from decube.kit.documents.limits import DIGITS_MAX, TooLarge, shorten_for_message
+from decube.kit.documents.limits import DIGITS_MAX, TooDeep, TooLarge, shorten_for_message
 from decube.kit.documents.yaml_parser import (
     TAG,
     DocumentBuilder,
@@ -66,7 +66,7 @@ class Scalar(str):  # noqa: SLOT000 - it has attributes
 
 def _resolve_setting_scalar(text: str, tag: str, _line: int) -> Any:  # noqa: ANN401 - what YAML holds
     if tag in ("", "!") and len(text) <= DIGITS_MAX:
-        tag = _YAML_1_1.resolve(yaml.ScalarNode, text, (True, False))  # type: ignore[no-untyped-call]
+        tag = _YAML_1_1.resolve(yaml.ScalarNode, text, (True, False))
     if tag in ("", "!", f"{TAG}str", f"{TAG}merge", f"{TAG}value"):
         return text
     construct = _YAML_1_1.yaml_constructors.get(tag)
@@ -75,7 +75,7 @@ def _resolve_setting_scalar(text: str, tag: str, _line: int) -> Any:  # noqa: AN
     try:
         if len(text) <= DIGITS_MAX or tag == f"{TAG}binary":
             return construct(_YAML_1_1, yaml.ScalarNode(tag, text))
-    except (LookupError, AttributeError, OverflowError, yaml.YAMLError):
+    except LookupError, AttributeError, OverflowError, yaml.YAMLError:
         pass  # PyYAML does not check that a text fits its explicit tag
     raise ValueError(f'"{shorten_for_message(text)}" is not a valid !!{tag.removeprefix(TAG)}')
 
@@ -163,6 +163,8 @@ def _format_yaml_error(error: yaml.YAMLError, text: str) -> str:
     character = _character_at(text, mark)
     if "alias" in (getattr(error, "context", None) or ""):
         problem = "a value that begins with * needs quotes"
+    elif "maximum nesting depth" in problem:  # libyaml reads ahead up to a limit of its own.
+        problem = str(TooDeep())
     elif character == "\t":
         problem = "a tab is used for indentation: use spaces"
     elif character == "`":

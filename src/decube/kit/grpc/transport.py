@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 from google.protobuf.message import DecodeError
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 Channel = _native.GrpcChannel
-Response = TypeVar("Response")
 
 
 class ConnectOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -81,7 +80,7 @@ class Transport:
         channel: Channel = await self._wait_for_outcome(ticket, task)
         return channel
 
-    async def unary(
+    async def unary[Response](
         self, channel: Channel, call: Call, decode: Callable[[bytes], Response]
     ) -> tuple[Response, list[tuple[str, str]]]:
         """Make a unary call, and return the response with its initial metadata."""
@@ -97,7 +96,7 @@ class Transport:
         await self._wait_for_outcome(ticket, task)
 
     @contextmanager
-    def stream(
+    def stream[Response](
         self,
         channel: Channel,
         call: Call,
@@ -167,7 +166,7 @@ class Transport:
                 future.set_result(outcome)
 
 
-class Stream(Generic[Response]):
+class Stream[Response]:
     """An open stream. While nobody reads it, flow control stops the server."""
 
     def __init__(self, controls: _native.GrpcStream, decode: Callable[[bytes], Response]) -> None:
@@ -210,7 +209,7 @@ class Stream(Generic[Response]):
         self._changed.set()
 
 
-def _decode_response(decode: Callable[[bytes], Response], message: bytes) -> Response:
+def _decode_response[Response](decode: Callable[[bytes], Response], message: bytes) -> Response:
     try:
         return decode(message)
     except (DecodeError, ValueError) as error:

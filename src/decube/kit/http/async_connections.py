@@ -23,8 +23,8 @@ from decube.kit.http.messages import (
 from decube.kit.net.addresses import Address
 from decube.kit.net.keepalive import enable_keepalive
 from decube.kit.net.readiness import is_readable
-from decube.kit.net.socks import request_socks_tunnel
 from decube.kit.tasks import run_in_network_thread
+lazy from decube.kit.net.socks import request_socks_tunnel
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -124,10 +124,6 @@ class Connection(asyncio.StreamReaderProtocol):
         self._has_unread_body = False
         return body
 
-    async def read_exactly(self, size: int) -> bytes:
-        """Return the next bytes of a handshake that precedes HTTP."""
-        return await self._reader.readexactly(size)
-
     async def write(self, data: bytes) -> None:
         """Send bytes. Waits only after an upgrade, as a server may reject a request unread."""
         if not self.is_open:
@@ -191,25 +187,24 @@ async def open_connection(
             Connection, host, port, ssl=tls, server_hostname=server_hostname
         )
         return connection
-    connection = await _connect_to_proxy(proxy, tls)
     server = Address(host if host.isascii() else host.encode("idna").decode(), port)
+    name = server_hostname or host
+    if proxy.is_socks:
+        sock = await request_socks_tunnel(proxy, server)
+        _, connection = await loop.create_connection(
+            Connection, sock=sock, ssl=tls, server_hostname=name if tls else None
+        )
+        return connection
+    connection = await _connect_to_proxy(proxy, tls)
+    if tls is None:
+        return connection
     with ExitStack() as on_failure:
         on_failure.callback(connection.close)
-        if proxy.is_socks:
-            await request_socks_tunnel(connection, proxy, server)
-        elif tls is not None:
-            await _request_http_tunnel(connection, proxy, server)
-        if tls is not None:
-            tunnel, connection = connection.transport, Connection()
-            name = server_hostname or host
-            on_failure.pop_all()  # `start_tls` closes the tunnel if it fails.
-            try:
-                transport = await loop.start_tls(tunnel, connection, tls, server_hostname=name)
-            except TypeError as error:
-                # How asyncio of Python 3.11.2 reports a failed handshake within a TLS tunnel.
-                raise (error.__context__ or error) from None
-            connection.connection_made(cast("asyncio.Transport", transport))
-        on_failure.pop_all()
+        await _request_http_tunnel(connection, proxy, server)
+        on_failure.pop_all()  # `start_tls` closes the tunnel if it fails.
+    tunnel, connection = connection.transport, Connection()
+    transport = await loop.start_tls(tunnel, connection, tls, server_hostname=name)
+    connection.connection_made(cast("asyncio.Transport", transport))
     return connection
 
 

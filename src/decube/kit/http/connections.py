@@ -10,7 +10,7 @@ import re
 import socket
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from decube.kit.http.messages import (
     HEAD_BYTES_MAX,
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Awaitable, Iterable, Iterator, Mapping
 
-Result = TypeVar("Result")
 _TARGET: Final = re.compile(r"[!-~]+")
 
 
@@ -206,7 +205,7 @@ class _Reader:
         return line
 
 
-def _complete(parsing: Awaitable[Result]) -> Result:
+def _complete[Result](parsing: Awaitable[Result]) -> Result:
     """Run a step of the parser. It needs no event loop, because a `_Reader` never suspends it."""
     try:
         next(parsing.__await__())

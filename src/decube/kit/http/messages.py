@@ -1,5 +1,6 @@
-"""Writes and reads HTTP/1.1 messages. The blocking and the asyncio client share this parser.
+"""Writes and reads HTTP/1.1 messages. The blocking and the asyncio client share this module.
 
+httptools parses heads and chunks, as leniently as Go does, since pods' probes have simple servers.
 The readers of heads stop at their end, so the stream can carry a body or an upgraded protocol.
 All raise `EOFError` if the stream ends early, and `MalformedMessage` for anything but HTTP.
 """
@@ -8,21 +9,23 @@ from __future__ import annotations
 
 import re
 from http import HTTPStatus
-from io import BytesIO
-from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Final, Protocol
+
+lazy import httptools
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable, Mapping
 
-Headers: TypeAlias = list[tuple[str, str]]
+    from httptools.parser.parser import HttpParser
+
+type Headers = list[tuple[str, str]]
 HTTP_PORT: Final = 80
 HTTPS_PORT: Final = 443
 HEAD_BYTES_MAX: Final = 64 << 10
 _READ_BYTES: Final = 64 << 10
-_CHUNK_SIZE: Final = re.compile(rb"[0-9A-Fa-f]{1,15}\b")
 _LENGTH: Final = re.compile(r"[0-9]{1,18}")
-_STATUS_LINE: Final = re.compile(rb"HTTP/(\d\.\d) +(\d{3})\s")
-_REQUEST_LINE: Final = re.compile(rb"\S+ (\S+) HTTP/\d\.\d\s")
+_NAME_WITH_SPACE: Final = re.compile(rb"[^\s:]+ [^:]*:")
+_CHUNKED_HEAD: Final = b"HTTP/1.1 200 OK\r\nconnection: close\r\ntransfer-encoding: chunked\r\n\r\n"
 _WITHOUT_BODY: Final = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
 
 
@@ -45,6 +48,31 @@ class Reader(Protocol):
         ...
 
 
+class _ParsedMessage:
+    """What a parser has found so far. httptools calls the `on_*` methods."""
+
+    def __init__(self) -> None:
+        self.target = b""
+        self.headers: Headers = []
+        self.pieces: list[bytes] = []
+        self.has_head = False
+        self.is_complete = False
+        self.on_body = self.pieces.append
+
+    def on_url(self, url: bytes) -> None:
+        self.target += url
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        if not self.has_head:  # Nobody needs trailers.
+            self.headers.append((name.decode("latin-1"), value.strip().decode("latin-1")))
+
+    def on_headers_complete(self) -> None:
+        self.has_head = True
+
+    def on_message_complete(self) -> None:
+        self.is_complete = True
+
+
 def encode_request_head(method: str, target: str, headers: Iterable[tuple[str, str]]) -> bytes:
     """Return a request line and headers."""
     return _encode_head(f"{method} {target} HTTP/1.1", headers)
@@ -57,14 +85,15 @@ def encode_response_head(status: int, headers: Iterable[tuple[str, str]]) -> byt
 
 async def read_request_head(reader: Reader) -> tuple[str, Headers]:
     """Read the target and headers of a request."""
-    if (match := _REQUEST_LINE.match(await _read_line(reader))) is None:
-        raise MalformedMessage("the request is not HTTP")
-    return match[1].decode("latin-1"), await _read_headers(reader)
+    request = _ParsedMessage()
+    await _read_head(reader, httptools.HttpRequestParser(request), request, "request")
+    return request.target.decode("latin-1"), request.headers
 
 
 async def read_response_head(reader: Reader) -> tuple[int, Headers]:
     """Read the status code and headers of a response."""
-    return await read_status(reader), await _read_headers(reader)
+    parser, headers = await _read_response_head(reader)
+    return parser.get_status_code(), headers
 
 
 async def read_final_response_head(reader: Reader) -> tuple[int, Headers, bool]:
@@ -73,20 +102,19 @@ async def read_final_response_head(reader: Reader) -> tuple[int, Headers, bool]:
     The names of the headers are in lower case.
     """
     while True:
-        version, status = await _read_status_line(reader)
-        headers = [(name.lower(), value) for name, value in await _read_headers(reader)]
+        parser, fields = await _read_response_head(reader)
+        status = parser.get_status_code()
         if status >= HTTPStatus.OK or status == HTTPStatus.SWITCHING_PROTOCOLS:
-            lengths = {value for name, value in headers if name == "content-length"}
-            if len(lengths) > 1 or not all(map(_LENGTH.fullmatch, lengths)):
-                raise MalformedMessage("the response has an invalid Content-Length")
-            options = dict(headers).get("connection", "").lower()
-            keeps_alive = "keep-alive" in options if version == b"1.0" else "close" not in options
-            return status, headers, keeps_alive
-
-
-async def read_status(reader: Reader) -> int:
-    """Read only the status line of a response, and return its code."""
-    return (await _read_status_line(reader))[1]
+            break
+    headers = [(name.lower(), value) for name, value in fields]
+    values = dict(headers)
+    if not _LENGTH.fullmatch(values.get("content-length", "0")):
+        raise MalformedMessage("the response has an invalid Content-Length")
+    # The parser's own answer is gone once a message without a body has ended.
+    options = values.get("connection", "").lower()
+    if parser.get_http_version() == "1.0":
+        return status, headers, "keep-alive" in options
+    return status, headers, "close" not in options
 
 
 def read_response_body(reader: Reader, headers: Headers) -> AsyncIterator[bytes]:
@@ -121,53 +149,77 @@ def _encode_head(start_line: str, headers: Iterable[tuple[str, str]]) -> bytes:
     return f"{start_line}\r\n{fields}\r\n".encode("latin-1", "replace")
 
 
-async def _read_status_line(reader: Reader) -> tuple[bytes, int]:
-    if (match := _STATUS_LINE.match(await _read_line(reader) + b"\n")) is None:
-        raise MalformedMessage("the response is not HTTP")
-    return match[1], int(match[2])
+async def _read_response_head(reader: Reader) -> tuple[httptools.HttpResponseParser, Headers]:
+    response = _ParsedMessage()
+    parser = httptools.HttpResponseParser(response)
+    await _read_head(reader, parser, response, "response")
+    return parser, response.headers
 
 
-async def _read_headers(reader: Reader) -> Headers:
-    headers, size = [], 0
-    while (line := await _read_line(reader)) not in (b"\r\n", b"\n"):
-        size += len(line)
+async def _read_head(
+    reader: Reader, parser: HttpParser, message: _ParsedMessage, subject: str
+) -> None:
+    """Feed a parser line by line, so that the bytes after the head stay in the stream."""
+    _make_lenient(parser)
+    size, length = 0, None
+    while True:
+        line = await _read_line(reader)
+        is_first, size = not size, size + len(line)
         if size > HEAD_BYTES_MAX:
             raise MalformedMessage("the header section is too long")
-        name, _, value = line.partition(b":")
-        headers.append((name.decode("latin-1"), value.strip().decode("latin-1")))
-    return headers
+        # Go also accepts these, for which httptools has no option: several spaces in the first
+        # line, a space in the name of a header, and the same length twice.
+        if is_first:
+            line = b" ".join(line.split()) + b"\r\n"
+        elif _NAME_WITH_SPACE.match(line):
+            continue
+        elif (lowercase := line.lower()).startswith(b"content-length:"):
+            if (value := lowercase.partition(b":")[2].strip()) == length:
+                continue
+            length = value
+        try:
+            parser.feed_data(line)
+        except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
+            if not message.has_head:  # Otherwise it has stopped where another protocol begins.
+                reason = "" if is_first else f": {error}"
+                raise MalformedMessage(f"the {subject} is not HTTP{reason}") from error
+        if message.has_head:
+            return
 
 
 async def _read_chunks(reader: Reader) -> AsyncIterator[bytes]:
     """Yield the chunks that have arrived as one piece, so that watches get events in batches."""
-    line, unread_bytes, expected = b"", 0, "size"
-    while expected:
-        if len(line) > HEAD_BYTES_MAX:
-            raise MalformedMessage("a chunk has no size")
+    body = _ParsedMessage()
+    parser = httptools.HttpResponseParser(body)
+    _make_lenient(parser)
+    parser.feed_data(_CHUNKED_HEAD)
+    framing_bytes = 0
+    while not body.is_complete:
         if not (data := await reader.read(_READ_BYTES)):
             raise EOFError("the connection was closed")
-        received, pieces = BytesIO(line + data), []
-        while expected:
-            if unread_bytes:
-                pieces.append(received.read(unread_bytes))
-                unread_bytes -= len(pieces[-1])
-            if not (line := received.readline()).endswith(b"\n"):
-                break
-            if expected == "trailer":
-                expected = "trailer" if line.strip() else ""
-            elif expected == "end of chunk":
-                expected = "size"
-            else:
-                unread_bytes = _parse_chunk_size(line)
-                expected = "end of chunk" if unread_bytes else "trailer"
-        if content := b"".join(pieces):
+        try:
+            parser.feed_data(data)
+        except httptools.HttpParserError as error:
+            raise MalformedMessage(f"a chunk is malformed: {error}") from error
+        content = b"".join(body.pieces)
+        body.pieces.clear()
+        framing_bytes = 0 if content else framing_bytes + len(data)
+        if framing_bytes > HEAD_BYTES_MAX:
+            raise MalformedMessage("the size or trailer of a chunk is too long")
+        if content:
             yield content
 
 
-def _parse_chunk_size(line: bytes) -> int:
-    if (match := _CHUNK_SIZE.match(line)) is None:
-        raise MalformedMessage("a chunk has no size")
-    return int(match[0], 16)
+def _make_lenient(parser: HttpParser) -> None:
+    """Accept what is a risk only for a server that passes requests on as they came."""
+    parser.set_dangerous_leniencies(
+        lenient_headers=True,
+        lenient_chunked_length=True,
+        lenient_version=True,
+        lenient_data_after_close=True,
+        lenient_optional_cr_before_lf=True,
+        lenient_spaces_after_chunk_size=True,
+    )
 
 
 async def _read_bytes(reader: Reader, size: int | None) -> AsyncIterator[bytes]:

@@ -60,7 +60,7 @@ class Response(NamedTuple):
     body: bytes = b""
     media_type: str = _JSON
     headers: tuple[tuple[str, str], ...] = ()
-    stream: tuple[int, AsyncGenerator[bytes, None]] | None = None
+    stream: tuple[int, AsyncGenerator[bytes]] | None = None
 
 
 class ServerLimits(NamedTuple):
@@ -79,7 +79,7 @@ class ServerLimits(NamedTuple):
 API_LIMITS: Final = ServerLimits(64 << 10, 60.0, 100, keep_alive=True)
 HEALTH_CHECK_LIMITS: Final = ServerLimits(16 << 10, 5.0, 512, keep_alive=False)
 
-JsonLines = AsyncGenerator[bytes, None]
+JsonLines = AsyncGenerator[bytes]
 """A streamed response: one JSON document per line, while a long operation runs."""
 Handler = Callable[[Request], Awaitable[Response | JsonLines]]
 
@@ -135,7 +135,7 @@ class HttpServer:
         except OSError:  # also a timeout or an eviction
             return
         except asyncio.CancelledError:
-            if not self._is_closed:  # Python 3.11's streams log a cancelled task as an error.
+            if not self._is_closed:  # asyncio's streams log a cancelled task as an error.
                 raise
         finally:
             self._tasks.discard(task)
@@ -262,7 +262,7 @@ async def _write(writer: asyncio.StreamWriter, content: bytes, timeout_s: float)
 
 
 async def _stream_chunks(
-    writer: asyncio.StreamWriter, chunks: AsyncGenerator[bytes, None], timeout_s: float
+    writer: asyncio.StreamWriter, chunks: AsyncGenerator[bytes], timeout_s: float
 ) -> None:
     async with contextlib.aclosing(chunks):
         async for chunk in chunks:

@@ -155,7 +155,7 @@ class SpdyConnection:
                     await self._receive_frame(struct.unpack_from(">I", body)[0], b"", _FIN)
                 elif kind == _PING and body[-1] % 2 != self._is_client:
                     self._send_frame(_CONTROL | _PING, 0, body)
-        except (asyncio.IncompleteReadError, OSError):
+        except asyncio.IncompleteReadError, OSError:
             pass
         finally:
             self._has_ended = True

@@ -132,3 +132,11 @@ def read_public_ips(text: str) -> str:
     if len({ip.version for ip in ips}) < len(ips):
         raise ValueError(f'"{text}" has two addresses of one IP family')
     return ",".join(map(str, ips))
+
+
+def is_public_ip(host: str) -> bool:
+    """Return whether a host is an IP address of the internet. A name is none."""
+    try:
+        return ipaddress.ip_address(host).is_global
+    except ValueError:
+        return False

@@ -71,7 +71,7 @@ def resolve_host(host: str) -> list[str]:
     """Return the IPs of a name or IP, IPv4 first, and none after an error. May block on DNS."""
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return []
     return sorted((str(address[0]) for *_, address in found), key=lambda ip: ":" in ip)
 
@@ -145,7 +145,7 @@ def is_own_host(host: str) -> bool:
         return True
     try:
         resolved = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         # In Kubernetes the name of a pod can be resolved only after its start.
         return f"{socket.getfqdn().lower()}.".startswith(f"{host.lower()}.")
     return any(_can_bind(family, address[0]) for family, _, _, _, address in resolved)

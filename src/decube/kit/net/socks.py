@@ -1,20 +1,19 @@
-"""The client's handshake of SOCKS5 (RFC 1928), with a user and password (RFC 1929)."""
+"""Connects to a server through a SOCKS5 proxy, with python-socks."""
 
 from __future__ import annotations
 
-from ipaddress import ip_address
-from typing import TYPE_CHECKING, Final, Protocol
+import asyncio
+import math
+import socket
+from typing import TYPE_CHECKING, Final, cast
+
+from python_socks import ProxyConnectionError, ProxyError, ProxyType
+from python_socks.async_.asyncio import Proxy as SocksProxy
 
 if TYPE_CHECKING:
     from decube.kit.net.addresses import Address
     from decube.kit.net.proxies import Proxy
 
-_VERSION: Final = 5
-_NO_AUTHENTICATION, _PASSWORD = 0, 2
-_PASSWORD_VERSION: Final = 1
-_CONNECT: Final = 1
-_IPV4, _NAME, _IPV6 = 1, 3, 4
-_ADDRESS_BYTES: Final = {_IPV4: 4, _IPV6: 16}
 _FIELD_BYTES_MAX: Final = 255
 _FAILURES: Final = {
     2: "its rules do not allow the connection",
@@ -24,50 +23,46 @@ _FAILURES: Final = {
 }
 
 
-class Stream(Protocol):
-    """A connection to the proxy."""
+class _Credential(bytes):
+    """A user or password in UTF-8. As `str`, python-socks takes only ASCII, and no empty one."""
 
-    async def write(self, data: bytes) -> None:
-        """Send bytes."""
-        ...
+    __slots__ = ()
 
-    async def read_exactly(self, size: int) -> bytes:
-        """Return the next bytes. Raises `EOFError`."""
-        ...
+    def encode(self, _encoding: str) -> bytes:
+        return self
 
-
-async def request_socks_tunnel(stream: Stream, proxy: Proxy, server: Address) -> None:
-    """Make a connection to a proxy lead to a server. Raises `OSError` and `EOFError`."""
-    await _authenticate(stream, proxy)
-    if server.is_ip:
-        packed = ip_address(server.host).packed
-        host = bytes([_IPV4 if len(packed) == _ADDRESS_BYTES[_IPV4] else _IPV6]) + packed
-    else:
-        host = bytes([_NAME]) + _with_length(server.host)
-    await stream.write(bytes([_VERSION, _CONNECT, 0]) + host + server.port.to_bytes(2))
-    _, failure, _, address_type = await stream.read_exactly(4)
-    if failure:
-        raise ConnectionError(f"the SOCKS proxy reports: {_FAILURES.get(failure, 'a failure')}")
-    address_bytes = _ADDRESS_BYTES.get(address_type) or (await stream.read_exactly(1))[0]
-    await stream.read_exactly(address_bytes + 2)
+    def __bool__(self) -> bool:
+        return True
 
 
-async def _authenticate(stream: Stream, proxy: Proxy) -> None:
-    methods = [_NO_AUTHENTICATION] if proxy.username is None else [_NO_AUTHENTICATION, _PASSWORD]
-    await stream.write(bytes([_VERSION, len(methods), *methods]))
-    version, method = await stream.read_exactly(2)
-    if version != _VERSION:
-        raise ConnectionError("the proxy does not speak SOCKS5")
-    if method not in methods:
-        raise ConnectionError("the SOCKS proxy requires other credentials")
-    if method == _PASSWORD:
-        credentials = _with_length(proxy.username or "") + _with_length(proxy.password)
-        await stream.write(bytes([_PASSWORD_VERSION]) + credentials)
-        if (await stream.read_exactly(2))[1]:
-            raise ConnectionError("the SOCKS proxy rejects the user or the password")
-
-
-def _with_length(text: str) -> bytes:
-    if len(encoded := text.encode()) > _FIELD_BYTES_MAX:
+async def request_socks_tunnel(proxy: Proxy, server: Address) -> socket.socket:
+    """Return a socket that leads to a server, without a timeout. Raises `OSError`."""
+    fields = (server.host, proxy.username or "", proxy.password)
+    if any(len(field.encode()) > _FIELD_BYTES_MAX for field in fields):
         raise ConnectionError(f"SOCKS allows {_FIELD_BYTES_MAX} bytes for a name or password")
-    return bytes([len(encoded)]) + encoded
+    loop, failure = asyncio.get_running_loop(), OSError("the proxy has no address")
+    # python-socks would try only one address of the proxy.
+    for *_, address in await loop.getaddrinfo(proxy.host, proxy.port, type=socket.SOCK_STREAM):
+        try:
+            sock = await _client(proxy, str(address[0])).connect(server.host, server.port, math.inf)
+        except ProxyConnectionError as error:
+            failure = cast("OSError", error.__cause__)
+        except ProxyError as error:
+            if reason := _FAILURES.get(error.error_code or 0):
+                raise ConnectionError(f"the SOCKS proxy reports: {reason}") from error
+            raise ConnectionError(f"the SOCKS5 handshake with the proxy failed: {error}") from error
+        except UnicodeError as error:
+            raise ConnectionError(f"the SOCKS5 handshake has an invalid name: {error}") from error
+        else:
+            # asyncio does this only for a socket that was created with the protocol's number.
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            return sock
+    raise failure
+
+
+def _client(proxy: Proxy, address: str) -> SocksProxy:
+    if proxy.username is None:
+        return SocksProxy(ProxyType.SOCKS5, address, proxy.port)
+    username = cast("str", _Credential(proxy.username.encode()))
+    password = cast("str", _Credential(proxy.password.encode()))
+    return SocksProxy(ProxyType.SOCKS5, address, proxy.port, username, password)

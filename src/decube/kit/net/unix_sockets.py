@@ -7,8 +7,7 @@ import errno
 import os
 import socket
 import struct
-import sys
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -16,8 +15,6 @@ if TYPE_CHECKING:
 
 OWNER_SOCKET: Final = "rest.sock"
 """The file name of the socket on which the owner of a data directory reaches the REST API."""
-KEEP_FILE: Final[dict[str, Any]] = {"cleanup_socket": False} if sys.version_info >= (3, 13) else {}
-"""Stops Python 3.13's `start_unix_server` from unlinking the expired `short_socket_path`."""
 _UCRED: Final = struct.Struct("iII")
 """`struct ucred`: process, user and group."""
 
@@ -37,7 +34,10 @@ def peer_credentials(connection: socket.socket) -> PeerCredentials:
 
 
 def bind_private_socket(path: Path) -> socket.socket:
-    """Bind a socket with mode 0600, replacing a stale one. The caller calls `listen`."""
+    """Bind a socket with mode 0600, replacing a stale one. The caller calls `listen`.
+
+    Its address is an expired `short_socket_path`, so asyncio needs `cleanup_socket=False`.
+    """
     path.unlink(missing_ok=True)
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:

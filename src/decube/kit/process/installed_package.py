@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 _NAME: Final = "decube"
-_COPY_WITNESSES: Final = ("__init__.py", "_native.abi3.so")
 _INTERVAL_S: Final = 2.0
 _log = structlog.get_logger("decube.package")
 
@@ -41,7 +40,7 @@ class InstalledPackage:
         elif (directory.parent.parent / "pyproject.toml").exists():
             self._witnesses = []
         else:
-            self._witnesses = [directory / name for name in _COPY_WITNESSES]
+            self._witnesses = [directory / "__init__.py", *directory.glob("_native.*.so")]
         self._versions = list(map(_file_version, self._witnesses))
         self._original = self._fingerprint()
         self.problem = ""

@@ -8,7 +8,7 @@ approximates this time is separate from CEL's cost: see `language/meter.py`.
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from decube.kit.offload import HUGE, LARGE, offload
 from decube.kube.cel.language.meter import CostLimitExceeded, enforce_cpu_budget
@@ -16,7 +16,6 @@ from decube.kube.cel.language.meter import CostLimitExceeded, enforce_cpu_budget
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-T = TypeVar("T")
 _INLINE_STEPS: Final = 30_000
 _LARGE_STEPS: Final = 2_000_000
 STEPS_MAX: Final = 50_000_000
@@ -27,7 +26,7 @@ class _CpuBudgetExceeded(Exception):
     """A CEL evaluation ran out of CPU time, and is retried in a thread with a higher limit."""
 
 
-async def run_with_cpu_budget(work: Callable[[], T], *, is_large: bool = False) -> T:
+async def run_with_cpu_budget[T](work: Callable[[], T], *, is_large: bool = False) -> T:
     """Run a CEL compilation or evaluation on the event loop; redo it in a thread if it is slow.
 
     With `is_large` it starts in a thread. Raises `CostLimitExceeded` after `STEPS_MAX` units of
@@ -40,6 +39,6 @@ async def run_with_cpu_budget(work: Callable[[], T], *, is_large: bool = False) 
     return await offload(HUGE, _call_with_cpu_budget, work, STEPS_MAX, CostLimitExceeded)
 
 
-def _call_with_cpu_budget(work: Callable[[], T], steps: int, error: type[Exception]) -> T:
+def _call_with_cpu_budget[T](work: Callable[[], T], steps: int, error: type[Exception]) -> T:
     with enforce_cpu_budget(steps, error):
         return work()

@@ -75,6 +75,10 @@ spec:
                 type: string
                 description: After Helm has failed, abort waits for a change. reinstall acts as retry.
                 enum: [retry, abort, reinstall]
+              serverSide:
+                type: string
+                description: Whether Helm uses server-side apply. auto keeps the release's method.
+                enum: ["true", "false", auto]
               forceConflicts:
                 type: boolean
                 description: Take over fields that another field manager has changed.
@@ -120,6 +124,10 @@ spec:
                 has(self.targetNamespace) == has(oldSelf.targetNamespace) &&
                 (!has(self.targetNamespace) || self.targetNamespace == oldSelf.targetNamespace)
               message: targetNamespace cannot change, since a release cannot move
+            - rule: >-
+                (has(self.driver) && self.driver == 'configmap') ==
+                (has(oldSelf.driver) && oldSelf.driver == 'configmap')
+              message: driver cannot change, since a release cannot move
             properties:
               serviceAccountName:
                 type: string
@@ -187,9 +195,17 @@ spec:
                 type: string
                 description: After Helm has failed, abort waits for a change. reinstall acts as retry.
                 enum: [retry, abort, reinstall]
+              serverSide:
+                type: string
+                description: Whether Helm uses server-side apply. auto keeps the release's method.
+                enum: ["true", "false", auto]
               forceConflicts:
                 type: boolean
                 description: Take over fields that another field manager has changed.
+              driver:
+                type: string
+                description: Where Helm keeps the release. Default secret.
+                enum: [secret, configmap]
               takeOwnership:
                 type: boolean
                 description: Adopt existing objects that do not belong to the release.

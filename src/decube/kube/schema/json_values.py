@@ -25,10 +25,10 @@ def json_equal(left: object, right: object) -> bool:
         return left is right
     if isinstance(left, dict) and isinstance(right, dict):
         return _encode(left) == _encode(right) or all(
-            map(json_equal, left.values(), map(right.get, left))
+            map(json_equal, left.values(), map(right.get, left), strict=False)
         )
     if isinstance(left, list) and isinstance(right, list):
-        return all(map(json_equal, left, right))
+        return all(map(json_equal, left, right, strict=False))
     return isinstance(left, bool) == isinstance(right, bool)
 
 

@@ -7,12 +7,11 @@ an environment variable `1Gi` differs from `1073741824`, and so does any field o
 from __future__ import annotations
 
 from functools import cache
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from decube.kube.quantities import parse_quantity
 from decube.kube.schema.types import go_struct_name_of_kind, json_fields_of_struct
 
-T = TypeVar("T")
 POD_SPEC: Final = "core/v1.PodSpec"
 POD_TEMPLATE: Final = "core/v1.PodTemplateSpec"
 RESOURCE_REQUIREMENTS: Final = "core/v1.ResourceRequirements"
@@ -36,7 +35,7 @@ def object_in_notation_of(item: dict[str, Any], other: dict[str, Any]) -> dict[s
     }
 
 
-def _in_notation_of(value: T, other: object, type_name: str) -> T:
+def _in_notation_of[T](value: T, other: object, type_name: str) -> T:
     """Visit only what differs. Values may be malformed, as in a ControllerRevision's `data`."""
     if value == other:
         return value

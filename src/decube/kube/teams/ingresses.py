@@ -9,6 +9,7 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from decube.kube.metadata import annotations_of, namespace_of
+from decube.model.addons import sites
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -53,10 +54,15 @@ def find_ingress_violations(ingress: Ingress, team: Team) -> Iterator[str]:
             yield f'the host "{host}" is not among its hosts ({", ".join(team.hosts) or "none"})'
     if any(_UNSAFE_IN_PATH.search(path.get("path", "")) for path in _paths(ingress)):
         yield "a path must not contain quotes, backticks, semicolons or spaces"
-    for key in annotations_of(ingress):
+    own_password = sites.MIDDLEWARES_ANNOTATION, f"{sites.middleware_name(ingress)}@file"
+    for key, value in annotations_of(ingress).items():
         domain, _, name = key.rpartition("/")
         is_allowed = name in _HARMLESS_ANNOTATIONS or key in team.ingress_annotations
-        if _CONTROLLER_DOMAIN.search(domain.lower()) and not is_allowed:
+        if (
+            _CONTROLLER_DOMAIN.search(domain.lower())
+            and not is_allowed
+            and (key, value) != own_password
+        ):
             yield f'the annotation "{key}" is not allowed'
 
 

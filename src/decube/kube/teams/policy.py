@@ -12,13 +12,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.kube.metadata import annotations_of, labels_of, name_of
 from decube.kube.validation import formats
 from decube.kube.validation.values import ip_address_error
+from decube.model import names
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
     from decube.kube.metadata import AnyObject
 
-TEAM_LABEL: Final = "decube.io/team"
+TEAM_LABEL: Final = names.TEAM_LABEL
 ANNOTATION_PREFIX: Final = "team.decube.io/"
 _ENTRIES_MAX: Final = 1000
 

@@ -66,7 +66,7 @@ def _csr_parse_error(pem: bytes) -> str:
     """Return why a PEM CSR cannot be parsed, or "". Key types are left to the signer to check."""
     try:
         load_pem_x509_csr(pem)
-    except (ValueError, InvalidVersion):
+    except ValueError, InvalidVersion:
         return "PEM block type must be CERTIFICATE REQUEST"
     return ""
 
@@ -75,7 +75,7 @@ def common_names_in_csr(encoded: str) -> list[str]:
     """Return the common names in the subject of a `spec.request`; none if it is malformed."""
     try:
         subject = load_pem_x509_csr(base64.b64decode(encoded)).subject
-    except (ValueError, TypeError, InvalidVersion):
+    except ValueError, TypeError, InvalidVersion:
         return []
     return [str(name.value) for name in subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
 
@@ -91,7 +91,7 @@ def csr_status_certificate_error(encoded: str) -> str:
             return f'only CERTIFICATE PEM blocks are allowed, found "{label.decode()}"'
     try:
         load_pem_x509_certificates(pem)
-    except (ValueError, InvalidVersion):
+    except ValueError, InvalidVersion:
         return "x509: malformed certificate"
     return ""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import Final
 
-from decube.containers.image_names import REFERENCE
+from decube.cri.image_names import REFERENCE
 
 PULL_POLICIES: Final = frozenset({"Always", "IfNotPresent", "Never"})
 _REFERENCE_MAX: Final = 700

@@ -6,7 +6,7 @@ import ipaddress
 import re
 import socket
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from decube.kit.net.addresses import PORT_MAX
 from decube.kit.net.ip_families import ip_family_of
@@ -21,7 +21,6 @@ _PORT_NAME_RULES: Final = (
     (r"(?!.*--).*", "must not contain consecutive hyphens"),
     (r"(?!-)(.*[^-])?", "must not begin or end with a hyphen"),
 )
-T = TypeVar("T", bound=Hashable)
 IntOrPercent = int | str | None
 _PERCENT: Final = re.compile("[0-9]+%", re.ASCII)
 _PERCENT_FORMAT: Final = (
@@ -131,7 +130,7 @@ def is_valid_ipv4(address: str) -> bool:
     """Return whether a string is an IPv4 address, much faster than `ipaddress` can."""
     try:
         socket.inet_pton(socket.AF_INET, address)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True
 
@@ -205,7 +204,9 @@ def validate_path_has_no_backsteps(file_path: str, path: str, errors: FieldError
         errors.invalid(path, file_path, "must not contain '..'")
 
 
-def enumerate_with_duplicate_flag(values: Iterable[T]) -> Iterator[tuple[int, T, bool]]:
+def enumerate_with_duplicate_flag[T: Hashable](
+    values: Iterable[T],
+) -> Iterator[tuple[int, T, bool]]:
     """Like `enumerate`, but also yield whether each value has occurred before."""
     seen: set[T] = set()
     for index, value in enumerate(values):

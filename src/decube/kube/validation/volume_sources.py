@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from decube.kube.field_errors import FieldErrorList
 from decube.kube.validation import formats
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from decube.kube.api import CSIVolumeSource, HostPathVolumeSource, NFSVolumeSource
 
 
-SourceValidator: TypeAlias = Callable[[Any, str, FieldErrorList], None]
+type SourceValidator = Callable[[Any, str, FieldErrorList], None]
 _HOST_PATH_TYPES: Final = frozenset(
     {
         "",

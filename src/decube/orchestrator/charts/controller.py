@@ -10,9 +10,7 @@ import asyncio
 from collections import Counter
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import TYPE_CHECKING, Final
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Final, override
 
 from decube.access.users import service_account_user_name
 from decube.controllers.runtime.controller import CustomQueueController
@@ -249,6 +247,7 @@ class HelmChartController(CustomQueueController[ObjectKey]):
             "sub": service_account_user_name(namespace, account_of(spec)),
         }
         return Release(
+            driver=chart["spec"].get("driver", "secret"),
             namespace=spec.get("targetNamespace") or namespace,
             name=name,
             server=f"https://{Address(*self._config.servers.own)}",

@@ -57,7 +57,7 @@ async def install_or_upgrade(
         "--skip-schema-validation",
         f"--timeout={spec.get('timeout', '5m')}",
         *(f"--labels={name}={value}" for name, value in labels.items()),
-        *(switch for field, switch in _SWITCHES.items() if spec.get(field)),
+        *switches_of(spec),
         *(f"--values={name}" for name in files),
         *options,
     ]
@@ -68,6 +68,14 @@ async def uninstall(release: Release, spec: Object) -> None:
     """Delete a release with its objects. Raises `ChartFailure`."""
     timeout = f"--timeout={spec.get('timeout', '5m')}"
     await _run(release, ["uninstall", release.name, "--ignore-not-found", timeout], {})
+
+
+def switches_of(spec: Object) -> list[str]:
+    """Return the options for the fields of a spec that say how Helm applies objects."""
+    switches = [switch for field, switch in _SWITCHES.items() if spec.get(field)]
+    if spec.get("serverSide") == "false":  # It has no conflicts, and Helm rejects both together.
+        switches = [switch for switch in switches if switch != _SWITCHES["forceConflicts"]]
+    return [*switches, f"--server-side={spec['serverSide']}"] if "serverSide" in spec else switches
 
 
 def set_options(values: Mapping[str, int | str]) -> tuple[list[str], dict[str, bytes]]:
@@ -111,7 +119,7 @@ async def _run(release: Release, arguments: list[str], files: dict[str, bytes]) 
                 await asyncio.to_thread(Path(home, name).write_bytes, content)
             command = [program, *arguments, f"--namespace={release.namespace}"]
             async with asyncio.timeout(TIME_S_MAX):
-                code, errors = await _run_process(command, home)
+                code, errors = await _run_process(command, home, release.driver)
     except TimeoutError:
         raise ChartFailure(HELM_FAILED, f"Helm has not ended within {TIME_S_MAX} s") from None
     except (OSError, ValueError) as error:
@@ -120,12 +128,18 @@ async def _run(release: Release, arguments: list[str], files: dict[str, bytes]) 
         raise ChartFailure(HELM_FAILED, _message_of(code, errors))
 
 
-async def _run_process(command: list[str], home: str) -> tuple[int, str]:
+async def _run_process(command: list[str], home: str, driver: str) -> tuple[int, str]:
     """Return the exit code and stderr. Helm outlives neither its task nor the server."""
     process = await asyncio.create_subprocess_exec(
         *command,
         cwd=home,
-        env={"HOME": home, "TMPDIR": home, "KUBECONFIG": f"{home}/kubeconfig", "GOMAXPROCS": "2"},
+        env={
+            "HOME": home,
+            "TMPDIR": home,
+            "KUBECONFIG": f"{home}/kubeconfig",
+            "GOMAXPROCS": "2",
+            "HELM_DRIVER": driver,
+        },
         stdin=DEVNULL,
         stdout=DEVNULL,
         stderr=PIPE,

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 _MASKED_LENGTH_MIN: Final = 6
 """Shorter values, such as `true`, occur in messages by chance."""
-_OVERRIDDEN_BY_CONFIG: Final = ("failurePolicy", "forceConflicts")
+_OVERRIDDEN_BY_CONFIG: Final = ("failurePolicy", "forceConflicts", "serverSide")
 _NOT_OF_THE_RELEASE: Final = ("values", "valuesContent", "valuesSecrets", "failurePolicy")
 
 

@@ -1,16 +1,13 @@
 """Reads and repairs Helm's records of a release, through the API as the chart's ServiceAccount.
 
-Helm keeps each revision in a Secret. A revision that is `pending-*` locks the release, for ever if
-its Helm was killed. Helm has no command to unlock it, so it is marked as failed, as Flux does.
+Helm keeps each revision in a Secret or ConfigMap. One that is `pending-*` locks the release, for
+ever if its Helm was killed. Helm cannot unlock it, so it is marked as failed, as Flux does.
 """
 
 from __future__ import annotations
 
 import asyncio
-import base64
-import gzip
 import json
-import zlib
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
@@ -18,6 +15,7 @@ from urllib.parse import urlencode
 
 from decube.kit.crypto.trust import client_context
 from decube.kit.http.outgoing import Dialer, send_request
+from decube.kube.charts.records import MALFORMED, decode_record, encode_record
 from decube.orchestrator.charts.failure import ChartFailure
 
 if TYPE_CHECKING:
@@ -26,15 +24,13 @@ if TYPE_CHECKING:
     from decube.kube.metadata import Object
 
 _RESPONSE_BYTES_MAX: Final = 8 * 2**20
-_RECORD_BYTES_MAX: Final = 64 * 2**20
 _TIMEOUT_S: Final = 30.0
 _ONLY_METADATA: Final = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
-_GZIP: Final = 31
 
 
 @dataclass(frozen=True)
 class Revision:
-    """The metadata of one Secret of Helm."""
+    """The metadata of one Secret or ConfigMap of Helm."""
 
     secret: str
     number: int
@@ -58,6 +54,11 @@ class Release:
     token: str = field(repr=False)
     directory: Path
     """Where its Helm gets a temporary home."""
+    driver: str = "secret"
+
+    @property
+    def _kind(self) -> str:
+        return "Secret" if self.driver == "secret" else "ConfigMap"
 
     async def last_revision(self) -> Revision | None:
         """Return the newest revision, None if the release does not exist."""
@@ -89,16 +90,19 @@ class Release:
             return
         record["info"] |= {"status": "failed", "description": "Helm was interrupted"}
         secret["metadata"]["labels"]["status"] = "failed"
-        secret["data"]["release"] = await asyncio.to_thread(_encode_record, record)
+        secret["data"]["release"] = await asyncio.to_thread(encode_record, record, self.driver)
         headers = {"Content-Type": "application/json"}
         await self._call("PUT", f"/{revision.secret}", headers, json.dumps(secret).encode())
 
     async def _read(self, revision: Revision) -> tuple[Object, Object]:
         secret = await self._call("GET", f"/{revision.secret}", {})
         try:
-            return secret, await asyncio.to_thread(_decode_record, secret["data"]["release"])
-        except (KeyError, TypeError, ValueError, RecursionError, zlib.error):
-            message = f"the Secret {self.namespace}/{revision.secret} is not a release of Helm"
+            data = secret["data"]["release"]
+            return secret, await asyncio.to_thread(decode_record, data, self.driver)
+        except MALFORMED:
+            message = (
+                f"the {self._kind} {self.namespace}/{revision.secret} is not a release of Helm"
+            )
             raise ChartFailure("ReleaseUnreadable", message) from None
 
     async def _call(
@@ -107,7 +111,7 @@ class Release:
         try:
             response = await send_request(
                 method,
-                f"{self.server}/api/v1/namespaces/{self.namespace}/secrets{suffix}",
+                f"{self.server}/api/v1/namespaces/{self.namespace}/{self.driver}s{suffix}",
                 timeout_s=_TIMEOUT_S,
                 bytes_max=_RESPONSE_BYTES_MAX,
                 headers=headers | {"Authorization": f"Bearer {self.token}"},
@@ -119,19 +123,6 @@ class Release:
         except (OSError, ValueError) as error:
             raise ChartFailure("ReleaseUnreadable", f"cannot read the release: {error}") from error
         if response.status != HTTPStatus.OK:
-            message = f"Helm keeps its release in Secrets: {result.get('message')}"
+            message = f"Helm keeps its release in {self._kind}s: {result.get('message')}"
             raise ChartFailure("ReleaseUnreadable", message)
         return result
-
-
-def _decode_record(data: str) -> Object:
-    """Follow Helm's `decodeRelease`, after the base64 of the Secret itself."""
-    packed = base64.b64decode(base64.b64decode(data))
-    record: Object = json.loads(zlib.decompressobj(_GZIP).decompress(packed, _RECORD_BYTES_MAX))
-    if not isinstance(record["info"], dict):
-        raise TypeError("info")
-    return record
-
-
-def _encode_record(record: Object) -> str:
-    return base64.b64encode(base64.b64encode(gzip.compress(json.dumps(record).encode()))).decode()

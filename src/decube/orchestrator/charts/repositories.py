@@ -44,14 +44,15 @@ async def fetch_archive(options: ChartOptions, inputs: ChartInputs) -> bytes:
     try:
         async with asyncio.timeout(_TIME_S_MAX):
             if spec["chart"].startswith("oci://"):
-                return await _pull_from_registry(downloader, inputs)
+                chart, version = spec["chart"], spec.get("version", "")
+                return await _pull_from_registry(downloader, inputs, chart, version, inputs.login)
             if spec["chart"].startswith(("http://", "https://")):
                 headers = _basic_authorization(inputs.login)
                 return await downloader.read(spec["chart"], _ARCHIVE_BYTES_MAX, headers)
             return await _download_from_repository(downloader, inputs)
     except TimeoutError:
         raise ChartFailure("DownloadFailed", f"the download takes over {_TIME_S_MAX} s") from None
-    except (ValueError, LookupError, TypeError, AttributeError, RecursionError, yaml.YAMLError):
+    except ValueError, LookupError, TypeError, AttributeError, RecursionError, yaml.YAMLError:
         message = "the URL, the credentials or the response of the repository are malformed"
         raise ChartFailure("DownloadFailed", message) from None
 
@@ -72,9 +73,11 @@ async def _download_from_repository(downloader: Downloader, inputs: ChartInputs)
         what = f"{missing} of {spec['chart']}" if entries else f"chart {spec['chart']}"
         raise ChartFailure("DownloadFailed", f"the repository has no {what}")
     url = urljoin(index_url, entries[version]["urls"])
-    if not (is_same_origin(index_url, url) or spec.get("authPassCredentials")):
-        headers = {}
-    return await downloader.read(url, _ARCHIVE_BYTES_MAX, headers)
+    is_trusted = is_same_origin(index_url, url.replace("oci://", "https://", 1))
+    login = inputs.login if is_trusted or spec.get("authPassCredentials") else b""
+    if url.startswith("oci://"):
+        return await _pull_from_registry(downloader, inputs, url, version, login)
+    return await downloader.read(url, _ARCHIVE_BYTES_MAX, _basic_authorization(login))
 
 
 def read_index_entries(index: bytes, chart: str) -> dict[str, dict[str, str]]:
@@ -120,18 +123,20 @@ def choose_version(available: Iterable[str], requested: str) -> str | None:
     return stable[max(stable)] if stable else None
 
 
-async def _pull_from_registry(downloader: Downloader, inputs: ChartInputs) -> bytes:
-    spec = inputs.spec
-    match = _OCI_REFERENCE.fullmatch(spec["chart"])
+async def _pull_from_registry(
+    downloader: Downloader, inputs: ChartInputs, chart: str, version: str, login: bytes
+) -> bytes:
+    match = _OCI_REFERENCE.fullmatch(chart)
     # A tag cannot have a plus sign.
-    reference = match and (match[4] or match[3] or spec.get("version", "").replace("+", "_"))
+    reference = match and (match[4] or match[3] or version).replace("+", "_")
     if not match or not reference:
         raise ChartFailure("DownloadFailed", "oci://REGISTRY/PATH needs spec.version, or a digest")
-    base = f"{'http' if spec.get('plainHTTP') else 'https'}://{match[1]}/v2/{quote(match[2])}"
+    host = registry_host(match[1])
+    base = f"{'http' if inputs.spec.get('plainHTTP') else 'https'}://{host}/v2/{quote(match[2])}"
     url, headers = f"{base}/manifests/{quote(reference, safe=':')}", {"Accept": _MANIFEST}
     response = await downloader.get(url, _DOCUMENT_BYTES_MAX, headers)
     if response.status == HTTPStatus.UNAUTHORIZED:
-        login = _registry_login(inputs, match[1])
+        login = _registry_login(inputs, host) or login
         headers |= await _authorize(downloader, response.headers["www-authenticate"], login)
     manifest = await downloader.read(url, _DOCUMENT_BYTES_MAX, headers)
     if match[4]:
@@ -145,6 +150,11 @@ async def _pull_from_registry(downloader: Downloader, inputs: ChartInputs) -> by
     raise download_failure(url, "it is not a Helm chart")
 
 
+def registry_host(name: str) -> str:
+    """Return the host that serves a registry. Docker Hub's usual names serve none."""
+    return "registry-1.docker.io" if name in ("docker.io", "index.docker.io") else name
+
+
 def _verify(url: str, content: bytes, digest: str) -> None:
     if digest != f"sha256:{hashlib.sha256(content).hexdigest()}":
         raise download_failure(url, "the content does not match its digest")
@@ -153,11 +163,11 @@ def _verify(url: str, content: bytes, digest: str) -> None:
 def _registry_login(inputs: ChartInputs, host: str) -> bytes:
     for server, entry in json.loads(inputs.docker_config or "{}").get("auths", {}).items():
         name = server.rpartition("://")[2].partition("/")[0]
-        if name == host or (name.endswith("docker.io") and host == "registry-1.docker.io"):
+        if registry_host(name) == host:
             if entry.get("auth"):
                 return base64.b64decode(entry["auth"])
             return f"{entry['username']}:{entry['password']}".encode()
-    return inputs.login
+    return b""
 
 
 async def _authorize(downloader: Downloader, challenge: str, login: bytes) -> dict[str, str]:

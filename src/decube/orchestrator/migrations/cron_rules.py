@@ -41,7 +41,7 @@ def do_cron_rules_differ(schedule: str, zone: str, year: int) -> bool:
                 for change in _find_clock_changes(time_zone, start)
             )
         )
-    except (ValueError, ZoneInfoNotFoundError):
+    except ValueError, ZoneInfoNotFoundError:
         return False  # Only one kind of rules knows `@every` or `L`, and these apply.
 
 

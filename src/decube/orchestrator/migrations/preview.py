@@ -1,4 +1,4 @@
-"""Lists what the migrations will do, through the API of a server of any release."""
+"""Lists what the migrations will do, through the API of the running server."""
 
 from __future__ import annotations
 
@@ -8,10 +8,9 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef
-from decube.kube.kinds import FLOW_SCHEMAS, NAMESPACES, NODES
+from decube.kube.kinds import FLOW_SCHEMAS, NAMESPACES
 from decube.orchestrator.migrations.catalogue import MIGRATIONS
 from decube.orchestrator.migrations.origin import infer_record, read_record
-from decube.orchestrator.migrations.tunnel_port import PORT_REMEDY, find_closed_tunnel_ports
 from decube.registry.upgrade_marks import RECORD_NAMESPACE
 
 if TYPE_CHECKING:
@@ -48,9 +47,6 @@ async def list_affected_objects(api: KubernetesClient, now: datetime) -> list[Af
                     affected.append(
                         AffectedObject(name, migration.name, change.message, change.remedy)
                     )
-    closed = await find_closed_tunnel_ports([node async for node in source(NODES)])
-    for name, message in closed.items():
-        affected.append(AffectedObject(f"node/{name}", "tunnel-port", message, PORT_REMEDY))
     return affected
 
 

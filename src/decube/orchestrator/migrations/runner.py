@@ -82,7 +82,7 @@ async def complete_migrations(
     while True:
         try:
             failures = await migrate_objects(registry, store, clock, inferred)
-        except (Exhausted, Unavailable):  # The store reports these.
+        except Exhausted, Unavailable:  # The store reports these.
             await backoff.pause()
             continue
         status.failing.clear()
@@ -146,7 +146,7 @@ class _MigrationRun:
     async def _try_migrating(self, kind: ResourceKind, obj: AnyObject) -> None:
         try:
             await _migrate_object(self.registry, self.migration, kind, obj, self.context)
-        except (Exhausted, Unavailable):
+        except Exhausted, Unavailable:
             raise
         except Exception as error:  # noqa: BLE001 - old releases stored some kinds unvalidated
             subject, name = DiagnosedObjectRef.from_object(kind, obj), self.migration.name

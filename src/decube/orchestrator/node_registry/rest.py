@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Final, cast
 
 import msgspec
 
@@ -41,7 +41,6 @@ if TYPE_CHECKING:
     from decube.registry.service import Registry
 
 _OK, _ACCEPTED, _BAD_REQUEST, _FORBIDDEN = 200, 202, 400, 403
-ObjectT = TypeVar("ObjectT")
 _MANAGER: Final = "heartbeat"
 
 
@@ -120,7 +119,7 @@ class LegacyNodeHeartbeatRoutes:
             options = WriteOptions(user=user, manager=_MANAGER)
             await self._registry.create(NODES, new_tainted_node_from_config(registered), options)
 
-    async def _get_object_or_empty(
+    async def _get_object_or_empty[ObjectT](
         self, kind: ResourceKind[ObjectT], namespace: str, name: str
     ) -> ObjectT:
         """Return an object, or an empty one if it does not exist."""

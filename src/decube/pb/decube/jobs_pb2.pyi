@@ -187,6 +187,7 @@ class Run(_message.Message):
     MACHINES_FIELD_NUMBER: _builtins.int
     SOURCE_FIELD_NUMBER: _builtins.int
     COMMIT_FIELD_NUMBER: _builtins.int
+    RETRIED_AS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     job: _builtins.str
     state: _builtins.str
@@ -222,6 +223,8 @@ class Run(_message.Message):
     """of a job from Git"""
     commit: _builtins.str
     """whose definition and scripts it executes"""
+    retried_as: _builtins.str
+    """the id of its latest retry"""
     @_builtins.property
     def arguments(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """without secret ones"""
@@ -279,10 +282,11 @@ class Run(_message.Message):
         machines: Global___MachineChoice | None = ...,
         source: _builtins.str = ...,
         commit: _builtins.str = ...,
+        retried_as: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "exit_code", b"exit_code", "machines", b"machines"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "arguments", b"arguments", "attempt", b"attempt", "attempts", b"attempts", "awaiting_approval", b"awaiting_approval", "cancelled_by", b"cancelled_by", "commit", b"commit", "created_at", b"created_at", "deadline", b"deadline", "executor", b"executor", "exit_code", b"exit_code", "files", b"files", "finished_at", b"finished_at", "id", b"id", "is_workflow", b"is_workflow", "job", b"job", "labels", b"labels", "machines", b"machines", "namespace", b"namespace", "outputs", b"outputs", "parent", b"parent", "priority", b"priority", "reason", b"reason", "resource_version", b"resource_version", "retry_of", b"retry_of", "schedule", b"schedule", "scheduled_at", b"scheduled_at", "source", b"source", "started_at", b"started_at", "state", b"state", "step", b"step", "trigger", b"trigger", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "arguments", b"arguments", "attempt", b"attempt", "attempts", b"attempts", "awaiting_approval", b"awaiting_approval", "cancelled_by", b"cancelled_by", "commit", b"commit", "created_at", b"created_at", "deadline", b"deadline", "executor", b"executor", "exit_code", b"exit_code", "files", b"files", "finished_at", b"finished_at", "id", b"id", "is_workflow", b"is_workflow", "job", b"job", "labels", b"labels", "machines", b"machines", "namespace", b"namespace", "outputs", b"outputs", "parent", b"parent", "priority", b"priority", "reason", b"reason", "resource_version", b"resource_version", "retried_as", b"retried_as", "retry_of", b"retry_of", "schedule", b"schedule", "scheduled_at", b"scheduled_at", "source", b"source", "started_at", b"started_at", "state", b"state", "step", b"step", "trigger", b"trigger", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__exit_code: _TypeAlias = _typing.Literal["exit_code"]  # noqa: Y015
     _WhichOneofArgType__exit_code: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code"]  # noqa: Y015

@@ -20,6 +20,7 @@ from decube.kube.charts.specs import CHARTS_GROUP
 from decube.kube.devices.claims import RESOURCE_GROUP
 from decube.kube.kinds import (
     ADMISSION_GROUP,
+    INGRESSES,
     MUTATING_ADMISSION_POLICY_BINDINGS,
     MUTATING_WEBHOOK_CONFIGURATIONS,
     PERSISTENT_VOLUME_CLAIMS,
@@ -69,6 +70,7 @@ from decube.registry.admission.plugins.service_account import (
     validate_ephemeral_container_secrets,
 )
 from decube.registry.admission.plugins.service_addresses import validate_service_addresses
+from decube.registry.admission.plugins.sites import admit_site
 from decube.registry.admission.plugins.storage import (
     add_pv_protection_finalizer,
     add_pvc_protection_finalizer,
@@ -76,6 +78,7 @@ from decube.registry.admission.plugins.storage import (
 )
 from decube.registry.admission.plugins.teams import (
     TEAM_KINDS,
+    drop_shared_names_of_team,
     set_team_pod_defaults,
     validate_team_rules,
 )
@@ -379,9 +382,13 @@ async def _run_reinvocable_built_in_plugins(
     """
     if attributes.kind is PODS and listers is not None and not attributes.options.subresource:
         await set_team_pod_defaults(attributes, listers)
+    if attributes.kind is SERVICES and listers is not None and not attributes.connect_metadata:
+        await drop_shared_names_of_team(attributes, listers)
     for name, plugin in _CREATE_PLUGINS.get(attributes.kind.group_resource, ()):
         if attributes.creates_object and name not in disabled:
             await plugin(attributes.new or {}, listers)
+    if attributes.kind is INGRESSES and attributes.new and not attributes.options.subresource:
+        admit_site(attributes.new)
     await admit_node_restriction(attributes, listers)
 
 

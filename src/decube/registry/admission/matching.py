@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import lru_cache
 from itertools import chain, product
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from decube.kube.errors import not_found
 from decube.kube.kinds import NAMESPACES, ResourceKind
@@ -84,12 +84,9 @@ class _WebhookOrPolicy(Protocol):
     def matcher(self) -> RequestMatcher: ...
 
 
-_HookT = TypeVar("_HookT", bound=_WebhookOrPolicy)
-
-
-def index_webhooks_or_policies_by_resource(
-    hooks: Iterable[_HookT],
-) -> Callable[[str, str], list[_HookT]]:
+def index_webhooks_or_policies_by_resource[HookT: _WebhookOrPolicy](
+    hooks: Iterable[HookT],
+) -> Callable[[str, str], list[HookT]]:
     """Return a cached lookup of the webhooks or policies that have a rule for a `GroupResource`.
 
     This keeps the webhooks for one operator's kinds from slowing down writes of all other kinds.
@@ -97,7 +94,7 @@ def index_webhooks_or_policies_by_resource(
     candidates = list(hooks)
 
     @lru_cache(_RESOURCES_MAX)
-    def lookup(group: str, resource: str) -> list[_HookT]:
+    def lookup(group: str, resource: str) -> list[HookT]:
         return [hook for hook in candidates if hook.matcher.has_rule_for_resource(group, resource)]
 
     return lookup

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
-AdmissionPluginName: TypeAlias = Literal[
+type AdmissionPluginName = Literal[
     "DefaultIngressClass",
     "DefaultStorageClass",
     "LimitRanger",
@@ -23,4 +23,4 @@ AdmissionPluginName: TypeAlias = Literal[
     "ValidatingAdmissionPolicy",
     "ValidatingAdmissionWebhook",
 ]
-DisabledPlugins: TypeAlias = frozenset[AdmissionPluginName]
+type DisabledPlugins = frozenset[AdmissionPluginName]

@@ -7,7 +7,7 @@ is the `resourceVersion` that the aggregated API server reported.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from decube.objects.cache_storage import Entries
 
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
 
 AGGREGATED_KEY_PREFIX: Final = "aggregated/"
 _KEY_PREFIX: Final = AGGREGATED_KEY_PREFIX.encode()
-V = TypeVar("V")
 
 
 def is_aggregated_api_object_key(key: bytes) -> bool:
@@ -24,7 +23,7 @@ def is_aggregated_api_object_key(key: bytes) -> bool:
     return key.startswith(_KEY_PREFIX)
 
 
-class AggregatedApiObjectCache(Entries[V], Generic[V]):
+class AggregatedApiObjectCache[V](Entries[V]):
     """Caches the objects that were last listed from aggregated API servers."""
 
     def __init__(self) -> None:

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     KindsByGroup = Mapping[str, Sequence[ResourceKind]]
 
 _NO_CUSTOM_KINDS: Final[KindsByGroup] = {}
+_LAST_GROUP: Final = "apps.decube.io"
 
 
 class ApiGroupKindIndex:
@@ -61,7 +62,7 @@ class KindCatalogue:
         self._is_stale = True
 
     def groups(self) -> Mapping[str, ApiGroupKindIndex]:
-        """Return the served API groups: the built-in ones, then the others sorted by name."""
+        """Return the served API groups: the built-in ones, then the others by name, and ours."""
         if self._is_stale:
             self._reindex_changed_api_groups(self.custom_kinds_by_group())
             self._is_stale = False
@@ -113,6 +114,8 @@ class KindCatalogue:
             self._custom_by_prefix |= {kind.key_prefix: kind for kind in reversed(kinds)}
             groups[name] = ApiGroupKindIndex(self._built_in.get(name, ()), kinds)
         if custom.keys() != indexed.keys():
-            names = *self._built_in, *sorted(custom.keys() - self._built_in.keys())
+            # For a name that two groups have, clients take the first: Argo CD's `applications`.
+            others = custom.keys() - self._built_in.keys()
+            names = *self._built_in, *sorted(others, key=lambda name: (name == _LAST_GROUP, name))
             groups = {name: groups[name] for name in names}
         self._indexed, self._groups = custom, groups

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from itertools import chain
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.kit.tasks import cooperative_batches
 from decube.kube.kinds import LEASES
+from decube.reconcile.informer import list_and_watch
 from decube.registry.storage.rows import decode_stored_object
 from decube.registry.storage.stored_versions import require_defined_version
 from decube.registry.storage.unreadable import require_readable_object
@@ -34,7 +36,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterable
 
     from decube.kit.clock import Clock
-    from decube.kube.kinds import ObjectT, ResourceKind
+    from decube.kube.kinds import ResourceKind
     from decube.kube.metadata import ObjectKey
     from decube.objects.cache import Cache
     from decube.objects.cache_storage import Entry
@@ -107,6 +109,11 @@ class ObjectLister:
         """Return whether a stored object cannot be decoded, so its cached version is stale."""
         return kind.key(namespace, name) in self._watch_caches.for_kind(kind).cache.unreadable
 
+    def list_unreadable_names(self, kind: ResourceKind) -> list[str]:
+        """Return the names of the objects that the lists of a kind leave out."""
+        keys = self._watch_caches.for_kind(kind).cache.unreadable
+        return sorted(kind.parse_key(key)[1] for key in keys)
+
     def other_api_versions_of_kind(self, kind: ResourceKind) -> list[ResourceKind]:
         """Return the other served versions of the same resource, such as `v1` for a `v2` HPA."""
         versions = self._watch_caches.catalogue.versions_of_resource(kind.group, kind.resource)
@@ -129,7 +136,7 @@ class ObjectLister:
             return entry.row
         return await self._read_from_store(kind, key)
 
-    async def get_from_store(
+    async def get_from_store[ObjectT = Any](
         self, kind: ResourceKind[ObjectT], namespace: str, name: str
     ) -> ObjectT | None:
         """Return an object of a built-in kind, bypassing the watch cache; None if it is missing."""
@@ -178,19 +185,34 @@ class ObjectLister:
             await self._wait_for_cache_to_see_last_write(kind)
         return await self.get_raw_from_cache_or_store(kind, namespace, name)
 
-    async def iterate_namespace(
+    async def wait_until_current(self, kinds: Iterable[ResourceKind]) -> None:
+        """Wait until the caches of these kinds have all earlier writes, of whichever server."""
+        revision = await read_current_revision(self._store)
+        caches = [self._watch_caches.for_kind(kind).cache for kind in kinds]
+        await asyncio.gather(*(cache.wait_until(revision) for cache in caches))
+
+    async def has_object(self, kind: ResourceKind, namespace: str, name: str) -> bool:
+        """Return whether an object exists, even one that cannot be decoded."""
+        key = kind.key(namespace, name)
+        if self._watch_caches.for_kind(kind).cache.get(key) is not None:
+            return True
+        result = await self._store.range(RangeRequest(range=KeyRange(key), keys_only=True))
+        return bool(result.kvs)
+
+    async def iterate_namespace[ObjectT = Any](
         self, kind: ResourceKind[ObjectT], namespace: str, count_max: int
     ) -> AsyncIterator[ObjectT]:
-        """Yield up to `count_max` objects of a built-in kind in a namespace, sorted by name."""
+        """Yield up to `count_max` objects of a built-in kind, in a namespace or "", by name."""
         cache = self._watch_caches.for_kind(kind).cache
         if not self._has_cache_seen_this_servers_writes(kind, cache):
             cache = await self._wait_for_cache_to_see_last_write(kind)
-        rows = sorted((entry.row for entry in cache.select("namespace", namespace)), key=_ROW_KEY)
+        entries = cache.select("namespace", namespace) if namespace else cache.entries()
+        rows = sorted((entry.row for entry in entries), key=_ROW_KEY)
         async for batch in cooperative_batches(rows[:count_max], _BATCH_SIZE):
             for row in batch:
                 yield decode_stored_object(kind, row.value, row.mod_revision)
 
-    async def get_from_cache_or_store(
+    async def get_from_cache_or_store[ObjectT = Any](
         self, kind: ResourceKind[ObjectT], namespace: str, name: str, *, wait_s: float = 0.0
     ) -> ObjectT | None:
         """Return an object by name, waiting up to `wait_s` for it to exist; None if missing."""
@@ -269,7 +291,9 @@ class ObjectLister:
                     self.record_write_revision(kind, current)
                 written = current
 
-    async def list_objects(self, kind: ResourceKind[ObjectT], namespace: str = "") -> list[ObjectT]:
+    async def list_objects[ObjectT = Any](
+        self, kind: ResourceKind[ObjectT], namespace: str = ""
+    ) -> list[ObjectT]:
         """Return the objects of a kind, optionally of one namespace, sorted by key.
 
         The same list object is returned until its contents change.
@@ -294,6 +318,29 @@ class ObjectLister:
             self._lists.clear()
         self._lists[key] = _DecodedList(kind, changes, entries, by_entry, objects)
         return objects
+
+    async def list_with_labels[ObjectT = Any](
+        self, kind: ResourceKind[ObjectT], namespace: str, labels: frozenset[str]
+    ) -> list[ObjectT]:
+        """Return the objects that have all of these labels. No other is decoded or kept."""
+        cache = self._watch_caches.for_kind(kind).cache
+        if not self._has_cache_seen_this_servers_writes(kind, cache):
+            cache = await self._wait_for_cache_to_see_last_write(kind)
+        entries = cache.select("namespace", namespace) if namespace else cache.entries()
+        labelled = [entry for entry in entries if labels <= entry.view.labels.keys()]
+        return list((await self._decode_sorted(kind, labelled, {})).values())
+
+    async def watch_label(
+        self, kind: ResourceKind, label: str, notify: Callable[[str, str], None]
+    ) -> None:
+        """Report the namespace and the label's value of each object that has it, or changes."""
+
+        def handle(changes: Iterable[Iterable[Entry[IndexedObjectFields] | None]]) -> None:
+            for entry in chain.from_iterable(changes):
+                if entry is not None and (value := entry.view.labels.get(label)):
+                    notify(kind.parse_key(entry.row.key)[0], value)
+
+        await list_and_watch(self._watch_caches.for_kind(kind).cache, handle)
 
     async def _decode_sorted(
         self, kind: ResourceKind, entries: Iterable[Entry[IndexedObjectFields]], known: _ByEntry

@@ -17,8 +17,9 @@ from decube.registry.cache.watch_cache import WatchCache
 from decube.registry.custom.definitions import CustomKindProvider
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
+    from decube.kube.metadata import Object
     from decube.store.protocol import Store
 
 _SYNC_WAIT_S_MAX: Final = 5.0
@@ -29,7 +30,7 @@ _CacheKey = tuple[str, str, str, bool]
 class WatchCacheManager:
     """Creates and runs one watch cache per kind and version, like a `SharedInformerFactory`."""
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Store, built_in_definitions: Sequence[Object] = ()) -> None:
         self.store = store
         self.catalogue = KindCatalogue(USAGE_KINDS)
         self.owner_graph = OwnerGraph(store, self.catalogue)
@@ -41,7 +42,8 @@ class WatchCacheManager:
         self._tasks: dict[WatchCache, asyncio.Task[None]] = {}
         self.on_sweep: list[Callable[[], None]] = []
         """Called periodically, to drop other state of kinds that are no longer served."""
-        self.definitions = CustomKindProvider(self.for_kind(CUSTOM_RESOURCE_DEFINITIONS).cache)
+        stored_definitions = self.for_kind(CUSTOM_RESOURCE_DEFINITIONS).cache
+        self.definitions = CustomKindProvider(stored_definitions, built_in_definitions)
         self.catalogue.custom_kinds_by_group = self.definitions.served_kinds_by_group
         self.definitions.cache.on_change = self._on_crd_change
         self._crd_changed = asyncio.Event()

@@ -63,7 +63,7 @@ class CompiledSchema:
         """A relative estimate of the CPU time to validate one value; 1 for a simple schema."""
         try:
             return estimate_schema_validation_cost(self.structural_schema)
-        except (TooLarge, JsonUnmarshalError):  # an object that needs this default is rejected
+        except TooLarge, JsonUnmarshalError:  # an object that needs this default is rejected
             return HUGE
 
     @cached_property

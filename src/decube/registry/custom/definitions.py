@@ -1,4 +1,8 @@
-"""Derives the custom resource kinds to serve from the `Established` CRDs."""
+"""Derives the custom resource kinds to serve from the `Established` CRDs.
+
+A built-in definition is served while no stored CRD defines its resource. Both have the same keys in
+the store, so the objects stay when such a CRD comes or goes.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +27,7 @@ from decube.store.types import Revision
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
+    from decube.kube.metadata import Object
     from decube.objects.cache import Cache
     from decube.objects.cache_storage import Entry
     from decube.store.types import KeyValue
@@ -111,8 +116,14 @@ _DECODER: Final = msgspec.json.Decoder(_PartialCrd)
 class CustomKindProvider:
     """Provides the kinds that the cached CRDs define, parsing a CRD again only after it changes."""
 
-    def __init__(self, cache: Cache[Any]) -> None:
+    def __init__(self, cache: Cache[Any], built_in: Sequence[Object] = ()) -> None:
         self.cache = cache
+        self.built_in = {
+            kind.group_resource: kind
+            for definition in built_in
+            for kind in _served_kinds(_DECODER.decode(msgspec.json.encode(definition)))
+        }
+        """The kinds of the built-in definitions, by the name that their CRD would have."""
         self._changes = -1
         self._loads, self._revision = -1, Revision(0)
         self._parsed: dict[bytes, tuple[Entry[Any], tuple[ResourceKind, ...]]] = {}
@@ -156,7 +167,17 @@ class CustomKindProvider:
             kept = (kind for kind in by_group.pop(group, ()) if kind not in outdated)
             if served := sorted((*kept, *added.get(group, ())), key=_version_priority_sort_key):
                 by_group[group] = served
+        for group in {kind.group for kind in self.built_in.values()}:
+            served = self._with_built_in_kinds(group, by_group.get(group, ()))
+            if served != by_group.get(group):
+                by_group[group] = served
         self._kinds_by_group = by_group
+
+    def _with_built_in_kinds(self, group: str, kinds: Sequence[ResourceKind]) -> list[ResourceKind]:
+        stored = [kind for kind in kinds if kind not in self.built_in.values()]
+        missing = self.built_in.keys() - {kind.group_resource for kind in stored}
+        added = (self.built_in[name] for name in missing if self.built_in[name].group == group)
+        return sorted((*stored, *added), key=_version_priority_sort_key)
 
     def _crd_keys_to_reparse(self) -> set[bytes]:
         if self._loads == self.cache.loads:
@@ -187,6 +208,10 @@ def _served_kinds_of_crd(row: KeyValue) -> Iterator[ResourceKind]:
     except msgspec.DecodeError as error:
         _log.warning("a definition cannot be read", key=row.key.decode(), error=str(error))
         return
+    yield from _served_kinds(definition)
+
+
+def _served_kinds(definition: _PartialCrd) -> Iterator[ResourceKind]:
     conditions = {
         condition.type: condition.status for condition in definition.status.conditions or ()
     }

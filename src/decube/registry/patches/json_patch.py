@@ -135,7 +135,7 @@ def _parse_pointer_segment(value: JsonValue, step: str) -> JsonValue:
 def _get_child_value(value: JsonValue, key: JsonValue) -> JsonValue:
     try:
         return value[key]
-    except (KeyError, IndexError, TypeError):
+    except KeyError, IndexError, TypeError:
         raise ValueError(f"missing value: unable to find key {key}") from None
 
 

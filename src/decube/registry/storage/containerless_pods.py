@@ -106,5 +106,5 @@ async def find_missing_namespaces(store: Store) -> list[str]:
             # Skip the rest of the namespace: "0" is the character after "/".
             gap = KeyRange(POD_KEY_PREFIX_BYTES + namespace + (b"0" if slash else b"\0"), gap.end)
 
-    await for_each_concurrently(map(KeyRange, starts, ends), search)
+    await for_each_concurrently(map(KeyRange, starts, ends, strict=False), search)
     return sorted(missing)

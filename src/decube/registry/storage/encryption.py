@@ -106,7 +106,7 @@ class EncryptingStore(DelegatingStore):
         ciphertext = row.value[len(_ENVELOPE_START) : -len(_ENVELOPE_END)].decode(errors="replace")
         try:
             value = self._encryption.decrypt(ciphertext, _FIELD, row.key)
-        except (UnknownSecret, UnreadableValue):
+        except UnknownSecret, UnreadableValue:
             return row
         return msgspec.structs.replace(row, value=value)
 

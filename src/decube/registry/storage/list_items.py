@@ -13,7 +13,7 @@ import msgspec
 from decube.kube.schema.json_values import join_list_items
 from decube.objects.cache_compression import packed_values
 from decube.registry.storage.rows import (
-    decode_for_response,
+    decode_stored_object,
     stored_object_to_response_json,
     type_meta_json_prefix,
 )
@@ -35,12 +35,10 @@ class ItemFormat(NamedTuple):
     after_metadata: bytes | None = None
 
 
-def encode_list_items(
-    kind: ResourceKind, rows: Sequence[KeyValue], *, has_type_meta: bool
-) -> bytes:
+def encode_list_items(kind: ResourceKind, rows: Sequence[KeyValue]) -> bytes:
     """Encode a LIST response's `items` as comma-separated JSON objects.
 
-    They include `kind` and `apiVersion` only with `has_type_meta`, or if they are custom resources.
+    They include `kind` and `apiVersion` only if they are custom resources.
     """
     if kind.custom is not None:  # Their CRD may have got new defaults.
         return b",".join(
@@ -48,13 +46,11 @@ def encode_list_items(
         )
 
     def convert(row: KeyValue) -> bytes:
-        item = decode_for_response(kind, row.value, row.mod_revision)
-        if not has_type_meta:
-            del item["kind"], item["apiVersion"]
+        item = decode_stored_object(kind, row.value, row.mod_revision)
+        del item["kind"], item["apiVersion"]
         return msgspec.json.encode(item)
 
-    opening = type_meta_json_prefix(kind) if has_type_meta else _METADATA_OPENING
-    return _encode_comma_separated_items(kind, rows, ItemFormat(opening), convert)
+    return _encode_comma_separated_items(kind, rows, ItemFormat(_METADATA_OPENING), convert)
 
 
 def encode_metadata_only_list_items(
@@ -63,7 +59,7 @@ def encode_metadata_only_list_items(
     """Encode metadata-only LIST items, replacing `%b` in `template` with each one's `metadata`."""
 
     def convert(row: KeyValue) -> bytes:
-        item = decode_for_response(kind, row.value, row.mod_revision)
+        item = decode_stored_object(kind, row.value, row.mod_revision)
         return template % msgspec.json.encode(item["metadata"])
 
     before, _, after = template.partition(b"%b")

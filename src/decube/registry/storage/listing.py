@@ -29,8 +29,7 @@ _FIRST_READ_KEYS: Final = 8
 CONTINUE_TOKEN_TTL_S: Final = 360
 """Kubernetes compacts every 5 minutes, so its tokens last 5 to 10. Our history is kept longer."""
 _BEFORE_ISSUE_TIME: Final = "\0"
-"""A token's key ends with this and its time of issue. Released servers reject any new field, but
-continue after such a key with the same object."""
+"""A token's key ends with this and its time of issue."""
 _REVISION_EXPIRED: Final = "The resourceVersion for the provided list is too old."
 _CONTINUE_EXPIRED: Final = (
     "The provided continue parameter is too old to display a consistent list result. You can start "

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
     from decube.kube.api import Pod
     from decube.kube.custom_types import CustomResourceVersion
-    from decube.kube.kinds import ObjectT, ResourceKind
+    from decube.kube.kinds import ResourceKind
     from decube.kube.metadata import AnyObject, Object
     from decube.registry.custom.schema.structural import StructuralSchema
     from decube.store.protocol import Store
@@ -129,31 +129,11 @@ def stored_object_to_response_json(kind: ResourceKind, value: bytes, revision: i
         kind.custom is None or _can_serve_without_defaulting(kind.custom, value)
     ):
         return b'%b"resourceVersion":"%d",%b' % (prefix, revision, value[len(prefix) :])
-    return _ENCODER.encode(decode_for_response(kind, value, revision))
-
-
-def decode_for_response(kind: ResourceKind, value: bytes, revision: int) -> Object:
-    """Like `decode_stored_object`, but a role or binding keeps its `updateTimestamp`.
-
-    DeCube's REST API writes that field, and clients of earlier releases read it. Patches and
-    validation never see it, because Kubernetes' schema lacks it.
-    """
-    return with_update_timestamp(
-        kind, cast("Object", decode_stored_object(kind, value, revision)), value
-    )
-
-
-def with_update_timestamp(kind: ResourceKind, item: Object, value: bytes) -> Object:
-    """Return an object with the `updateTimestamp` of its stored `value`, as a read shows it."""
-    if kind.group == CLUSTER_ROLES.group and (
-        updated := _DECODER.decode(value)["metadata"].get(_UPDATE_TIMESTAMP)
-    ):
-        return {**item, "metadata": {**item["metadata"], _UPDATE_TIMESTAMP: updated}}
-    return item
+    return _ENCODER.encode(decode_stored_object(kind, value, revision))
 
 
 def without_update_timestamp(kind: ResourceKind, sent: Object) -> Object:
-    """Return a client's object without the field that `decode_for_response` has added."""
+    """Return a client's object without the field that roles have in backups before 0.9.0."""
     metadata = sent.get("metadata")
     if kind.group != CLUSTER_ROLES.group or not isinstance(metadata, dict):
         return sent
@@ -161,7 +141,7 @@ def without_update_timestamp(kind: ResourceKind, sent: Object) -> Object:
     return {**sent, "metadata": kept}
 
 
-def decode_stored_object(
+def decode_stored_object[ObjectT = Any](
     kind: ResourceKind[ObjectT],
     value: bytes,
     revision: int,

@@ -100,7 +100,7 @@ def _find_unreadable_reason(row: KeyValue) -> str:
         return _malformed_object_reason(row)
     except msgspec.ValidationError as error:
         return _PATTERN_MISMATCH.sub("malformed value", str(error))[:_REASON_LENGTH_MAX]
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         return "it is not JSON"
 
 

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Generic, cast
-
-from typing_extensions import TypeVar
+from typing import TYPE_CHECKING, Any, cast
 
 from decube.kube.field_errors import IMMUTABLE, FieldErrorList
 from decube.kube.schema.decoder import UnknownFieldCollector, normalize_json_as_go_struct
@@ -21,10 +19,8 @@ if TYPE_CHECKING:
     from decube.kube.metadata import Object
     from decube.model.cluster_networks import ClusterNetworks
 
-ObjectT = TypeVar("ObjectT", default=Any)
 
-
-class Strategy(Generic[ObjectT]):
+class Strategy[ObjectT = Any]:
     """How a kind is defaulted and validated, like `RESTCreateStrategy` and `RESTUpdateStrategy`.
 
     The registry calls `set_defaults` and one `prepare_for_*` method, which modify the new object in
@@ -170,7 +166,7 @@ class Strategy(Generic[ObjectT]):
         return 0
 
 
-class StatuslessStrategy(Strategy[ObjectT]):
+class StatuslessStrategy[ObjectT = Any](Strategy[ObjectT]):
     """The base strategy of kinds without a status, such as ConfigMap."""
 
     has_generation = False
@@ -182,7 +178,7 @@ class StatuslessStrategy(Strategy[ObjectT]):
         """Leave an updated object unchanged, because its kind has no status to restore."""
 
 
-class CoreV1BaseStrategy(Strategy[ObjectT]):
+class CoreV1BaseStrategy[ObjectT = Any](Strategy[ObjectT]):
     """The base strategy of core kinds with a status, such as Node, Pod and Service."""
 
     has_generation = False

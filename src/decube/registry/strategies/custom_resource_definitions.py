@@ -148,7 +148,7 @@ def has_invalid_ca_bundle(crd: CustomResourceDefinition) -> bool:
     if bundle := _ca_bundle(crd):
         try:
             client_context(base64.b64decode(bundle).decode())
-        except (ValueError, OSError):
+        except ValueError, OSError:
             return True
     return False
 

@@ -127,7 +127,7 @@ def _parse_stub_pkcs10_request(
     try:
         request = x509.load_der_x509_csr(encoded)
         key = request.public_key()
-    except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion):
+    except ValueError, UnsupportedAlgorithm, x509.InvalidVersion:
         errors.invalid(_REQUEST_PATH, OMITTED, "must be a valid PKCS#10 CSR")
         return None
     if isinstance(key, ec.EllipticCurvePublicKey) and not isinstance(key.curve, _CURVES):
@@ -182,7 +182,7 @@ def _validate_issued_certificate(
                 _validate_validity_period(leaf, spec, status, errors)
                 return
             problem = "leaf certificate was not issued to the requested public key"
-        except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion):
+        except ValueError, UnsupportedAlgorithm, x509.InvalidVersion:
             problem = "a certificate does not parse as valid X.509"
     errors.invalid(_CHAIN_PATH, chain, problem)
 

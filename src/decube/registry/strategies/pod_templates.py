@@ -11,7 +11,7 @@ from decube.kube.validation.values import validate_non_negative_fields
 from decube.kube.validation.warnings.fields import non_dns_label_name_warnings
 from decube.kube.validation.warnings.pods import pod_warnings
 from decube.model.selector import read_selector
-from decube.registry.strategies.base import ObjectT, Strategy, validate_immutable_fields
+from decube.registry.strategies.base import Strategy, validate_immutable_fields
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -30,7 +30,7 @@ _REPLICA_SUBCOUNTS: Final = (
 )
 
 
-class WorkloadStrategy(Strategy[ObjectT]):
+class WorkloadStrategy[ObjectT = Any](Strategy[ObjectT]):
     """The base strategy of the `apps` kinds that have `spec.selector` and `spec.template`."""
 
     status_updates_metadata = True

@@ -16,12 +16,12 @@ import secrets
 import socket
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from ipaddress import ip_network
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 from decube.client.http_connection import connect
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.net.denied_addresses import denial_reason, read_address
-from decube.kube.kinds import ENDPOINT_SLICES, NODES, PODS, SERVICES, ObjectT, ResourceKind
+from decube.kube.kinds import ENDPOINT_SLICES, NODES, PODS, SERVICES, ResourceKind
 from decube.kube.metadata import labels_of
 from decube.kube.networks import SERVICE_NAME
 from decube.kube.nodes import is_simulated
@@ -54,13 +54,15 @@ class ServiceListerAndPodDialer(Protocol):
 
     tunnels: PodTunnelDialer | None
 
-    async def get_from_cache_or_store(
+    async def get_from_cache_or_store[ObjectT = Any](
         self, kind: ResourceKind[ObjectT], namespace: str, name: str
     ) -> ObjectT | None:
         """Read an API object from the cache or from storage. Return None if it does not exist."""
         ...
 
-    async def list_objects(self, kind: ResourceKind[ObjectT], namespace: str = "") -> list[ObjectT]:
+    async def list_objects[ObjectT = Any](
+        self, kind: ResourceKind[ObjectT], namespace: str = ""
+    ) -> list[ObjectT]:
         """Return the objects of a kind in a namespace."""
         ...
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from decube.scheduler.pod_info import PodInfo, PodSelector
 
 _DIRTY_ROWS_MAX: Final = 1000
-_VolumeGroups: TypeAlias = "dict[Hashable, dict[str, structs.PersistentVolume]]"
+type _VolumeGroups = dict[Hashable, dict[str, structs.PersistentVolume]]
 
 
 class AssignedPod(NamedTuple):

@@ -8,7 +8,7 @@ apply.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 from weakref import WeakKeyDictionary
 
 if TYPE_CHECKING:
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from decube.scheduler.pod_info import PodInfo
 
 MAX_NODE_SCORE: Final = 100
-ValueT = TypeVar("ValueT")
 
 
 class FilterRejection(NamedTuple):
@@ -31,8 +30,8 @@ class FilterRejection(NamedTuple):
 
 
 Rejections = tuple[FilterRejection, ...]
-Filter: TypeAlias = "Callable[[PodInfo], Rejections]"
-Scorer: TypeAlias = "Callable[[PodInfo, NodeMask], NodeValues | None]"
+type Filter = Callable[[PodInfo], Rejections]
+type Scorer = Callable[[PodInfo, NodeMask], NodeValues | None]
 
 
 def new_unresolvable_rejection(reason: str, nodes: NodeMask) -> FilterRejection:
@@ -45,7 +44,7 @@ def normalize_scores(values: NodeValues, feasible: NodeMask) -> NodeValues:
     return values * MAX_NODE_SCORE // max(1, values.max(feasible))
 
 
-class PerPodResultCache(Generic[ValueT]):
+class PerPodResultCache[ValueT]:
     """Memoizes a plugin's result per pod. Drops all results when the cluster state changes.
 
     The caller signals such a change by passing a different `version`.

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from operator import methodcaller
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kube.resource_lists import CPU, MEMORY, POD_COUNT
 from decube.scheduler.plugins.interface import MAX_NODE_SCORE, FilterRejection
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from decube.scheduler.pod_info import PodInfo
 
 _MEMOIZED_REQUESTS_MAX: Final = 256
-_RowSelector: TypeAlias = "Callable[[NodeValues], NodeValues]"
+type _RowSelector = Callable[[NodeValues], NodeValues]
 """Returns the values of the nodes that have to be evaluated."""
 
 

@@ -16,7 +16,7 @@ import msgspec
 from decube.kube.local_volumes import MOVING
 from decube.kube.node_affinity import NodeSelectorMatcher
 from decube.kube.quantities import parse_quantity
-from decube.kube.volumes import BIND_COMPLETED, NO_PROVISIONER, SELECTED_NODE
+from decube.kube.volumes import BIND_COMPLETED, LOCAL_PROVISIONER, NO_PROVISIONER, SELECTED_NODE
 from decube.scheduler.plugins.interface import (
     PerPodResultCache,
     Rejections,
@@ -166,11 +166,11 @@ class VolumeBindingPlugin:
     def _is_binding_delayed(self, claim: PersistentVolumeClaim) -> bool:
         """Return whether a claim is unbound because its class has `WaitForFirstConsumer`."""
         storage_class = self._storage.classes.get(storage_class_of(claim))
-        return (
-            storage_class is not None
-            and storage_class.volume_binding_mode == "WaitForFirstConsumer"
-            and not claim.spec.volume_name
-        )
+        if storage_class is None or claim.spec.volume_name:
+            return False
+        if storage_class.provisioner == LOCAL_PROVISIONER and claim.spec.data_source is not None:
+            return False  # It gets its volume at once, on the node of its source.
+        return storage_class.volume_binding_mode == "WaitForFirstConsumer"
 
     def _compute_filter_rejections(self, pod: PodInfo) -> Rejections:
         conflict = no_volume = no_capacity = other_zone = self._nodes.new_node_mask(value=False)

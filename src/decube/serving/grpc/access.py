@@ -256,7 +256,7 @@ def _encode_for_audit(message: Message, bytes_max: int) -> bytes:
         return message.SerializeToString()
     try:
         encoded = json_format.MessageToJson(message, indent=None, preserving_proto_field_name=True)
-    except (json_format.Error, ValueError):
+    except json_format.Error, ValueError:
         # JSON has no form for some strings in a field mask.
         return message.SerializeToString()
     return encoded.encode()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from google.protobuf.message import DecodeError, Message
 
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     Handler = Callable[["CallContext"], Awaitable[Message | None]]
     """Serves a call. It returns the response of a unary call, and sends those of a stream."""
 
-Request = TypeVar("Request", bound=Message)
 _HEADERS: Final = (
     (b"content-type", b"application/grpc"),
     (b"grpc-accept-encoding", ACCEPTED_ENCODINGS),
@@ -133,7 +132,7 @@ class CallContext:
             await self.exchange.send(_START)
 
 
-def decode_request(message_type: type[Request], content: bytes) -> Request:
+def decode_request[Request: Message](message_type: type[Request], content: bytes) -> Request:
     """Decode a message. Raises `Invalid`."""
     try:
         return message_type.FromString(content)

@@ -12,6 +12,7 @@ import zlib
 from typing import Final
 
 from decube.kit.grpc.status import StatusCode
+from decube.kit.http.decompression import ExpandsTooMuchError, decompress
 
 ACCEPTED_ENCODINGS: Final = b"identity, deflate, gzip"
 _WINDOW_BITS: Final = {"deflate": zlib.MAX_WBITS, "gzip": zlib.MAX_WBITS + 16}
@@ -67,7 +68,8 @@ class MessageDecoder:
         is_compressed, length = _PREFIX.unpack_from(self._buffer)
         if is_compressed > 1:
             raise CallError(StatusCode.INTERNAL, "a message has an invalid compression flag")
-        self._check_size(length)
+        if length > self._bytes_max:
+            raise self._too_large_error(length)
         end = _PREFIX.size + length
         if len(self._buffer) < end:
             return None
@@ -82,21 +84,17 @@ class MessageDecoder:
             raise CallError(StatusCode.INTERNAL, "a compressed message needs a grpc-encoding")
         if self._encoding not in _WINDOW_BITS:
             raise CallError(StatusCode.UNIMPLEMENTED, "unknown grpc-encoding: use gzip or deflate")
-        decompressor = zlib.decompressobj(_WINDOW_BITS[self._encoding])
         try:
-            message = decompressor.decompress(compressed, self._bytes_max + 1)
-        except zlib.error as error:
+            return decompress(compressed, self._bytes_max, _WINDOW_BITS[self._encoding])
+        except ExpandsTooMuchError as error:
+            raise self._too_large_error(self._bytes_max + 1) from error
+        except ValueError as error:
             raise CallError(StatusCode.INTERNAL, "cannot decompress a message") from error
-        self._check_size(len(message))
-        if not decompressor.eof or decompressor.unused_data:
-            raise CallError(StatusCode.INTERNAL, "cannot decompress a message")
-        return message
 
-    def _check_size(self, size: int) -> None:
-        if size > self._bytes_max:
-            # The words of gRPC's own servers, which clients search for.
-            reason = f"Received message larger than max ({size} vs. {self._bytes_max})"
-            raise CallError(StatusCode.RESOURCE_EXHAUSTED, reason)
+    def _too_large_error(self, size: int) -> CallError:
+        # The words of gRPC's own servers, which clients search for.
+        reason = f"Received message larger than max ({size} vs. {self._bytes_max})"
+        return CallError(StatusCode.RESOURCE_EXHAUSTED, reason)
 
 
 def frame_message(message: bytes) -> bytes:

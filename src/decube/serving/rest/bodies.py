@@ -10,16 +10,17 @@
 
 from __future__ import annotations
 
-import codecs
 import json
 import re
+from encodings.aliases import aliases
 from functools import cache
-from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 from msgspec import inspect
 
 from decube.kit.offload import estimate_json_cost, offload
+from decube.kit.text import decode, encoding_of
 from decube.model.names import quoted
 from decube.serving.rest.errors import HttpError
 from decube.serving.rest.headers import headers_of
@@ -30,7 +31,6 @@ if TYPE_CHECKING:
 
     from decube.serving.rest.asgi import Scope
 
-S = TypeVar("S", bound=msgspec.Struct)
 
 _BAD_REQUEST, _UNSUPPORTED_MEDIA_TYPE, _UNPROCESSABLE = 400, 415, 422
 _VALUES_PER_UNIT = 10
@@ -38,35 +38,13 @@ _VALUES_PER_UNIT = 10
 
 # msgspec reports the position only as text.
 _AT_BYTE = re.compile(r"(?:JSON is malformed: )?(?P<reason>.*) \(byte (?P<byte>\d+)\)", re.DOTALL)
-_UTF_8: Final = "utf-8"
-# The marks of UTF-32 start with those of UTF-16.
-_BOMS: Final = (
-    (codecs.BOM_UTF8, _UTF_8),
-    (codecs.BOM_UTF32_LE, "utf-32"),
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
-)
 _CHARSET: Final = re.compile(r';[ \t]*+charset[ \t]*+=[ \t]*+"?([^";]*)', re.IGNORECASE)
-_ENCODINGS: Final = {
-    "": _UTF_8,
-    "utf8": _UTF_8,
-    "ascii": "ascii",
-    "usascii": "ascii",
-    "utf16": "utf-16",
-    "utf16le": "utf-16-le",
-    "utf16be": "utf-16-be",
-    "utf32": "utf-32",
-    "utf32le": "utf-32-le",
-    "utf32be": "utf-32-be",
-    "iso88591": "latin-1",
-    "latin1": "latin-1",
-    "windows1252": "cp1252",
-    "cp1252": "cp1252",
+_CODECS: Final = {
+    name.replace("_", ""): codec for alias, codec in aliases.items() for name in (alias, codec)
 }
-"""Python's encodings, by the names of charsets without punctuation.
+"""Python's codecs by their names without punctuation.
 
-Python's own look-up is not used, because it remembers every unknown name.
+`codecs.lookup` is not used, because it remembers every name that a client sends.
 """
 _AT_PATH: Final = re.compile(r"(?P<reason>.*?)(?: - at `(?P<path>[^`]*)`)?", re.DOTALL)
 _UNKNOWN_FIELD: Final = re.compile(r"Object contains unknown field `(?P<name>.*)`", re.DOTALL)
@@ -84,7 +62,7 @@ _TYPE_NAMES: Final = {
 }
 
 
-class BodyReader(Generic[S]):
+class BodyReader[S: msgspec.Struct]:
     """Decodes JSON request bodies into one struct type."""
 
     def __init__(self, body_type: type[S]) -> None:
@@ -101,20 +79,17 @@ class BodyReader(Generic[S]):
         validate_media_type(headers)
         body = to_utf8(body, headers[b"content-type"].decode("latin-1"))
         try:
-            text = body.decode()
             decoded = self._decoder.decode(body)
         except msgspec.ValidationError as error:
             message, field = explain_validation_error(str(error), self._body_type, body)
             raise HttpError(_UNPROCESSABLE, "invalid", message, field=field or "$") from error
-        except UnicodeDecodeError as error:
-            raise HttpError(_BAD_REQUEST, "invalid", "the body is not UTF-8") from error
         except RecursionError as error:
             raise HttpError(_BAD_REQUEST, "invalid", "the body is nested too deeply") from error
         except msgspec.DecodeError as error:
             raise _json_syntax_error(str(error), body) from error
         # msgspec silently uses the last of two keys.
         try:
-            _validate_unique_keys(text)
+            _validate_unique_keys(body.decode())
         except (RecursionError, ValueError) as error:  # in a field that the struct ignores
             raise HttpError(_BAD_REQUEST, "invalid", f"the body cannot be read: {error}") from error
         return decoded
@@ -177,35 +152,23 @@ def to_utf8(body: bytes, content_type: str) -> bytes:
     """Return a body in UTF-8 without a byte-order mark (RFC 8259, 8.1). Raises `HttpError`.
 
     Files from Windows often have such a mark or are in UTF-16. The mark takes precedence over the
-    `charset` of the content type. A body without either is returned unchanged.
+    `charset` of the content type.
     """
-    if ";" not in content_type and b"\0" < body[:1] < b"\x80":
-        return body
-    encoding = _encoding_from_bom(body) or _encoding_from_charset(content_type)
-    if encoding == _UTF_8:
-        return body.removeprefix(codecs.BOM_UTF8)
-    try:
-        return body.decode(encoding).removeprefix("\ufeff").encode()
-    except UnicodeError as error:
-        raise HttpError(_BAD_REQUEST, "invalid", f"the body is not {encoding.upper()}") from error
-
-
-def _encoding_from_bom(body: bytes) -> str:
-    return next((encoding for bom, encoding in _BOMS if body.startswith(bom)), "")
-
-
-def _encoding_from_charset(content_type: str) -> str:
     match = _CHARSET.search(content_type)
-    name = match[1].strip() if match else ""
-    encoding = _ENCODINGS.get(name.lower().replace("-", "").replace("_", ""))
-    if encoding is None:
+    name = (match[1].strip() if match else "") or "utf-8"
+    try:
+        charset = _CODECS[name.lower().replace("-", "").replace("_", "")]
+        return decode(body, charset=charset).encode()
+    except LookupError as error:  # also for a codec that is not for text, such as zlib
         raise HttpError(
             _UNSUPPORTED_MEDIA_TYPE,
             "unsupported_media_type",
             f"charset {quoted(name)} is not supported: send the body in UTF-8",
             field="content-type",
-        )
-    return encoding
+        ) from error
+    except ValueError as error:
+        encoding = encoding_of(body, name).upper().removesuffix("-SIG")
+        raise HttpError(_BAD_REQUEST, "invalid", f"the body is not {encoding}") from error
 
 
 class FieldError(NamedTuple):
@@ -295,7 +258,7 @@ def _key_with_wrong_value(path: str, body: bytes) -> str:
     """Return the path of the map entry that is not a string. msgspec names only the map."""
     try:
         entries = msgspec.json.decode(body).get(path)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         # The JSON after that value is malformed.
         return path
     if not isinstance(entries, dict):

@@ -6,7 +6,7 @@ A handler declares a parameter in its signature, with `Annotated`:
 
 The type is `str`, `int` (not negative) or `bool`; add `| None` to detect an absent parameter. An
 unknown or repeated query parameter is rejected. Text arrives as it was sent. Spaces are ignored
-only around a number, a boolean, or a value that declares `strip` or `parse`; see also `padding`.
+only around a number, a boolean, or a value that declares `strip` or `parse`.
 """
 
 from __future__ import annotations
@@ -42,7 +42,8 @@ class Parameter:
     `name` is the name in the URL, if the Python name differs. `schema` replaces the schema that the
     type implies, and `parse(name, value)` replaces its parser. `maximum`, `required` and `schema`
     only appear in the OpenAPI document: the service behind the handler validates values. `strip` is
-    for text that never has spaces of its own, such as a state, a version or a token.
+    for text that never has spaces of its own, such as a state, a version or a token. Below
+    `/decube/v1/`, a path whose parameter does not match `pattern` is not that of the route.
     """
 
     description: str = ""
@@ -52,6 +53,7 @@ class Parameter:
     maximum: int | None = None
     required: bool = False
     example: str = ""
+    pattern: str = ""
     strip: bool = False
     parse: Callable[[str, str], object] | None = None
 

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.kit.errors import Conflict, Invalid, NotFound
 from decube.model.metadata import parse_resource_version
@@ -44,7 +44,6 @@ _ENCODING: Final = re.compile(r"-(gzip|br|zstd|deflate)\Z")
 _KEPT_WHEN_NOT_MODIFIED: Final = frozenset(
     {b"etag", b"cache-control", b"content-location", b"expires", b"vary"}
 )
-Result = TypeVar("Result")
 _ABSENT = "0"
 """A version that no stored object has."""
 
@@ -162,7 +161,7 @@ class WriteCondition:
     expected: frozenset[str] | None
     excluded: ETags | None
 
-    async def write(
+    async def write[Result](
         self,
         noun: str,
         read: Callable[[], Awaitable[Resource]],

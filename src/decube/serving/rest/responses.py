@@ -15,6 +15,7 @@ Headers = Iterable[Header]
 
 JSON = (b"content-type", b"application/json")
 NDJSON = (b"content-type", b"application/x-ndjson")
+OCTET_STREAM = (b"content-type", b"application/octet-stream")
 STREAMED = (b"x-accel-buffering", b"no")
 """Marks an endless response: for nginx, and for access control, which checks each of its chunks."""
 _encode = msgspec.json.Encoder().encode
@@ -46,6 +47,10 @@ class Response:
 def json_response(status: int, content: msgspec.Struct, *headers: Header) -> Response:
     """Return a JSON response. It ends with a newline, for the shell prompt after curl."""
     return Response(status, _encode(content) + b"\n", (JSON, *headers))
+
+
+class Empty(msgspec.Struct, frozen=True):
+    """A response without fields."""
 
 
 class Deleted(msgspec.Struct, frozen=True):

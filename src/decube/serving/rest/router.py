@@ -131,6 +131,8 @@ class Router:
 
     def _add(self, endpoint: Endpoint) -> None:
         route, node, names = endpoint.route, self._root, []
+        is_by_role = route.permission.kind == "role" and route.permission.admits is None
+        require(is_by_role, f"roles authorize {route.path}, which is not below /decube/v1/")
         for segment in _split(route.path):
             if segment.startswith("{"):
                 name, _, kind = segment.strip("{}").partition(":")

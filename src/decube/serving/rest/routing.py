@@ -7,6 +7,8 @@
 The signature tells how to parse a request, as in FastAPI:
 
 * `scope` receives the ASGI scope.
+* `caller` receives the user, below `/decube/v1/`; see `cluster_routes`. The API server's own
+  handlers can also take its `request`.
 * `body` receives the JSON body as a struct, or the raw body as `bytes`. With `| None`, an empty
   body is allowed.
 * Each other argument is a path or query parameter; see `parameters`.
@@ -29,8 +31,8 @@ from typing import (
     Final,
     Literal,
     NamedTuple,
-    TypeVar,
     Union,
+    cast,
     get_args,
     get_origin,
     get_type_hints,
@@ -40,7 +42,6 @@ import msgspec
 
 from decube.kit.errors import require
 from decube.serving.rest.bodies import BodyReader
-from decube.serving.rest.padding import WARNING, has_exact_match, trimmed_arguments, warn_once
 from decube.serving.rest.parameters import (
     Parameter,
     ParsedQuery,
@@ -55,7 +56,7 @@ from decube.serving.rest.responses import json_response
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Mapping
 
-    from decube.access.permissions import Attributes
+    from decube.access.permissions import Attributes, Permission
     from decube.serving.open_streams import Revocation
     from decube.serving.rest.asgi import ASGIApp, Scope
     from decube.serving.rest.parameters import Schema
@@ -63,10 +64,8 @@ if TYPE_CHECKING:
     from decube.serving.rest.request import Request
     from decube.serving.rest.streams import Drain
 
-    Handler = Callable[..., Awaitable[msgspec.Struct | ASGIApp]]
+    Handler = Callable[..., Awaitable[object]]
 
-
-H = TypeVar("H", bound="Handler")
 
 STORE_ERRORS: Final = (429, 503)
 """The error statuses of every route that uses the store."""
@@ -76,6 +75,7 @@ ENDPOINT_KEY: Final = "decube.endpoint"
 
 _QUERY_KEY: Final = "decube.query"
 _NO_QUERY: Final = ParsedQuery({})
+_CONTEXT_KEYWORDS: Final = ("scope", "caller", "request")
 _ROUTES_ATTRIBUTE: Final = "__routes__"
 _PARSERS: Final[Mapping[type, Callable[[str, str], object]]] = {
     bool: parse_boolean,
@@ -87,7 +87,7 @@ _PARSERS: Final[Mapping[type, Callable[[str, str], object]]] = {
 class Route:
     """The declaration of a route: a decorator, created by `get`, `post`, `put` or `delete`."""
 
-    method: Literal["GET", "POST", "PUT", "DELETE"]
+    method: Literal["GET", "HEAD", "POST", "PUT", "DELETE"]
     path: str
     """With parameters like `{id}`; `{file:path}` also matches slashes."""
     permission: RoutePermission
@@ -103,6 +103,15 @@ class Route:
     """A JSON body that works when it is sent unchanged. The page `/docs` offers it."""
     binary_body: bool = False
     """Whether the request body is `application/octet-stream`."""
+    deferred_body: type | UnionType | None = None
+    """The type of a JSON body that the handler reads from its `caller`, after its own checks."""
+    body_bytes_max: int = 3 << 20
+    """Below `/decube/v1/`. The other routes have the limit of the REST port."""
+    seat: Literal["until-response", "until-handler", "none"] = "until-response"
+    """Below `/decube/v1/`: how long a request has a seat of Kubernetes' flow control.
+
+    A handler that mostly waits gets none of it. What agents need to keep running needs no seat.
+    """
     etag: bool = False
     """Whether the response has an ETag."""
     conditional: bool = False
@@ -113,15 +122,13 @@ class Route:
     """Whether the OpenAPI document contains the route."""
     ignores_query: bool = False
     """Whether to skip parsing the query string, so that any parameter is accepted."""
-    is_match: Callable[[Any], object] | None = None
-    """For a read: whether its result has anything. If not, see `padding`."""
 
     @property
     def template(self) -> str:
         """The path as OpenAPI spells it: `{file}` instead of `{file:path}`."""
         return self.path.replace(":path}", "}")
 
-    def __call__(self, handler: H) -> H:
+    def __call__[H: Handler](self, handler: H) -> H:
         """Declare that a method handles this route. Decorators can be stacked."""
         setattr(handler, _ROUTES_ATTRIBUTE, (self, *getattr(handler, _ROUTES_ATTRIBUTE, ())))
         return handler
@@ -132,6 +139,7 @@ class Route:
 
 
 get: Final = partial(Route, "GET")
+head: Final = partial(Route, "HEAD")
 post: Final = partial(Route, "POST")
 put: Final = partial(Route, "PUT")
 delete: Final = partial(Route, "DELETE")
@@ -164,7 +172,7 @@ class HandlerSignature:
         self._fixed_arguments = fixed_arguments
         hints = dict(_type_hints(getattr(handler, "__func__", handler)))
         self.return_type: Any = hints.pop("return")
-        self._takes_scope = hints.pop("scope", None) is not None
+        self.context_keywords = [name for name in _CONTEXT_KEYWORDS if hints.pop(name, None)]
         body_hint = hints.pop("body", None)
         self.body_type: Any = _unwrap_optional(body_hint)
         self.is_body_optional = self.body_type is not body_hint
@@ -198,7 +206,7 @@ class HandlerSignature:
     async def parse(self, scope: Scope, body: bytes) -> dict[str, object]:
         """Return the handler's keyword arguments for a request."""
         arguments = dict(self._fixed_arguments)
-        if self._takes_scope:
+        if "scope" in self.context_keywords:
             arguments["scope"] = scope
         for name, keyword in self._path_keywords.items():
             arguments[keyword] = scope["path_params"][name]
@@ -236,23 +244,10 @@ class Endpoint:
     async def handle(self, scope: Scope, body: bytes = b"") -> ASGIApp:
         """Parse a request, call the handler, and return its response."""
         arguments = await self.signature.parse(scope, body)
-        is_padded = self.route.is_match is not None and await self._trim_unless_found(arguments)
         result = await self.handler(**arguments)
         if not isinstance(result, msgspec.Struct):
-            return result
-        if is_padded:
-            return json_response(self.route.status, result, WARNING)
+            return cast("ASGIApp", result)
         return json_response(self.route.status, result)
-
-    async def _trim_unless_found(self, arguments: dict[str, object]) -> bool:
-        """Remove the spaces around query values that match nothing; return whether there were."""
-        trimmed = trimmed_arguments(arguments, self.signature.query_keywords.values())
-        is_match = self.route.is_match or bool
-        if not trimmed or await has_exact_match(self.handler, arguments, is_match):
-            return False
-        arguments.update(trimmed)
-        warn_once(self.route.template)
-        return True
 
 
 class RestRoutes:
@@ -316,6 +311,12 @@ def endpoints_of(instance: object) -> Iterator[Endpoint]:
     for name, member in vars(type(instance)).items():
         for route in getattr(member, _ROUTES_ATTRIBUTE, ()):
             yield route.bind(getattr(instance, name))
+
+
+def permission_of(handler: Handler) -> Permission:
+    """Return the permission that the route of a handler declares."""
+    route: Route = getattr(handler, _ROUTES_ATTRIBUTE)[0]
+    return route.permission.permission
 
 
 @cache

@@ -1,4 +1,4 @@
-"""A minimal WebSocket server (RFC 6455), mostly for streams from the server to the client.
+"""WebSockets (RFC 6455), mostly for streams from the server to the client. wsproto has the frames.
 
 The request passes all checks as a normal GET. `WebSocket.open` then sends 101, and the frames are
 the body of this response, so that access control checks each of them like the lines of a watch.
@@ -13,13 +13,16 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextlib
-import hashlib
 import re
-from functools import cache
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
+lazy from wsproto import events
+lazy from wsproto.connection import SERVER, Connection
+lazy from wsproto.utilities import LocalProtocolError, generate_accept_token
+
 from decube.kit.errors import DecubeError, Denied
+from decube.kit.tasks import wait_at_most
 from decube.model.names import quoted
 from decube.serving.rest.errors import HttpError
 from decube.serving.rest.headers import headers_of
@@ -31,7 +34,7 @@ from decube.serving.rest.transport.connection import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator, Mapping
+    from collections.abc import Awaitable, Callable, Mapping
 
     from decube.serving.rest.asgi import Message, Scope, Send
     from decube.serving.rest.cors import Cors
@@ -49,20 +52,12 @@ _PROTOCOL: Final = b"sec-websocket-protocol"
 _TOKEN_PROTOCOL: Final = b"base64url.bearer.authorization.k8s.io."
 _ACCEPT_PROTOCOL: Final = b"base64url.accept.decube."
 _VERSION: Final = b"13"
-_GUID: Final = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 _VALID_KEY: Final = re.compile(rb"[A-Za-z0-9+/]{22}==")
 _SWITCHING_PROTOCOLS, _BAD_REQUEST, _UPGRADE_REQUIRED = 101, 400, 426
-_TEXT, _BINARY, _CLOSE, _PING, _PONG = 1, 2, 8, 9, 10
-_FINAL, _CONTROL, _MASKED = 0x80, 0x08, 0x80
-_SHORT_MAX, _TWO_BYTES, _EIGHT_BYTES = 125, 126, 127
-_TWO_BYTES_MAX: Final = 0xFFFF
 _CLOSE_S_MAX: Final = 5.0
 _IGNORED_BYTES_MAX: Final = 64 << 10
 _MESSAGE_BYTES_MAX: Final = 32 << 20
 """As in Kubernetes, whose Python client sends all that it writes to stdin as one message."""
-_FRAGMENT_BYTES_MIN: Final = 256 << 10
-"""A larger frame is unmasked while it arrives. At once, that would block the event loop."""
-_REASON_BYTES_MAX: Final = 123
 PROTOCOL: Final = b"decube.stream"
 _OK: Final = 200
 
@@ -80,7 +75,8 @@ class WebSocket:
         self._send = send
         self._receiver = receiver
         self._received = take_over_connection(scope)
-        self._is_closing = False
+        self._protocol = Connection(SERVER)
+        self._missed_pings = 0
         self._reader = asyncio.create_task(self._read_frames(), name="websocket")
 
     @classmethod
@@ -100,12 +96,11 @@ class WebSocket:
         """
         headers = dict(scope["headers"])
         validate_handshake(headers)
-        digest = hashlib.sha1(headers[_KEY] + _GUID, usedforsecurity=False).digest()
         socket = cls(scope, send, receiver)
         fields = [
             (b"upgrade", b"websocket"),
             (b"connection", b"Upgrade"),
-            (b"sec-websocket-accept", base64.b64encode(digest)),
+            (b"sec-websocket-accept", generate_accept_token(headers[_KEY])),
             STREAMED,
             *([(_PROTOCOL, protocol)] if protocol else ()),
         ]
@@ -115,30 +110,35 @@ class WebSocket:
 
     async def send_text(self, text: str) -> None:
         """Send a text message."""
-        await self._write_frame(_encode_frame(_TEXT, text.encode()))
+        await self._write_frame(events.TextMessage(text))
 
     async def send_lines(self, lines: bytes) -> None:
         """Send each line of UTF-8 text as a text message, all with one write."""
-        frames = [_encode_frame(_TEXT, line) for line in lines.splitlines(keepends=True)]
-        await self._write_frame(b"".join(frames))
+        texts = (line.decode(errors="replace") for line in lines.splitlines(keepends=True))
+        await self._write_frame(*map(events.TextMessage, texts))
 
     async def send_bytes(self, content: bytes) -> None:
         """Send a binary message."""
-        await self._write_frame(_encode_frame(_BINARY, content))
+        await self._write_frame(events.BytesMessage(content))
 
     async def ping(self) -> None:
         """Send a ping, so that proxies and the client keep the connection open."""
-        await self._write_frame(_encode_frame(_PING, b""))
+        await self._write_frame(events.Ping())
+
+    async def ping_until_silent(self, interval_s: float, missed_max: int) -> None:
+        """Ping the client, and return when it has sent nothing after so many pings."""
+        while self._missed_pings < missed_max:
+            self._missed_pings += 1
+            await wait_at_most(self.ping(), _CLOSE_S_MAX)  # Unsent output can block it.
+            await asyncio.sleep(interval_s)
 
     async def pong(self) -> None:
         """Send an unsolicited pong: a heartbeat without a response (RFC 6455, 5.5.3)."""
-        await self._write_frame(_encode_frame(_PONG, b""))
+        await self._write_frame(events.Pong())
 
     async def close(self, code: int, reason: str = "", *, wait_s_max: float | None = None) -> None:
         """Close the connection, and wait for the client to do the same, by default a moment."""
-        encoded = reason.encode()[:_REASON_BYTES_MAX].decode(errors="ignore").encode()
-        self._is_closing = True
-        await self._write_frame(_encode_frame(_CLOSE, code.to_bytes(2, "big") + encoded))
+        await self._write_frame(events.CloseConnection(code, reason))
         await asyncio.wait({self._reader}, timeout=wait_s_max or _CLOSE_S_MAX)
         self._reader.cancel()
         abort_connection(self._scope)
@@ -147,35 +147,41 @@ class WebSocket:
         """Wait until the client has closed the connection, or it is lost."""
         await asyncio.wait({self._reader})
 
-    async def _write_frame(self, content: bytes) -> None:
+    async def _write_frame(self, *frames: events.Event) -> None:
+        try:
+            content = b"".join(map(self._protocol.send, frames))
+        except LocalProtocolError:  # Nothing may follow a close frame.
+            return
         await self._send({"type": "http.response.body", "body": content, "more_body": True})
 
     async def _read_frames(self) -> None:
         """Handle frames until the client closes the connection or violates the protocol."""
         with contextlib.suppress(DecubeError):
             await self._handle_frames()
-            if not self._is_closing:
-                await self._write_frame(_encode_frame(_CLOSE, NORMAL.to_bytes(2, "big")))
+            await self._write_frame(events.CloseConnection(NORMAL))
         abort_connection(self._scope)
 
     async def _handle_frames(self) -> None:
-        content, message = bytearray(), bytearray()
+        message = bytearray()
         bytes_max = _IGNORED_BYTES_MAX if self._receiver is None else _MESSAGE_BYTES_MAX
         while data := await self._received.get():
-            content += data
-            for frame in _pop_frames(content):
-                if frame.opcode == _PING:
-                    await self._write_frame(_encode_frame(_PONG, frame.payload))
-                elif frame.opcode == _CLOSE:
+            self._missed_pings = 0
+            self._protocol.receive_data(data)
+            # A large frame comes in pieces, so unmasking it does not block the event loop.
+            for event in self._protocol.events():
+                if isinstance(event, events.CloseConnection):
                     return
-                elif frame.opcode != _PONG and self._receiver is not None:
-                    message += frame.payload
-                    if frame.is_final:
-                        await self._receiver(bytes(message))
+                if isinstance(event, events.Ping):
+                    await self._write_frame(event.response())
+                elif isinstance(event, events.Message):
+                    message += event.data.encode() if isinstance(event.data, str) else event.data
+                    if len(message) > bytes_max:
+                        return
+                    if event.message_finished:
+                        if self._receiver is not None:
+                            await self._receiver(bytes(message))
                         message.clear()
-            hold_memory(self._scope, len(content) + len(message))
-            if len(content) + len(message) > bytes_max:
-                return
+            hold_memory(self._scope, len(message))
 
 
 class StreamSocket:
@@ -226,12 +232,6 @@ class StreamSocket:
                 await self._socket.close(NORMAL)
 
 
-class _WebSocketFrame(NamedTuple):
-    opcode: int
-    payload: bytes
-    is_final: bool = True
-
-
 def validate_handshake(headers: Mapping[bytes, bytes]) -> None:
     """Raise `HttpError` unless a handshake has the supported version and a valid key."""
     if headers.get(b"sec-websocket-version") != _VERSION:
@@ -265,51 +265,6 @@ def move_headers_from_subprotocols(headers: dict[bytes, bytes]) -> None:
                 offered = [remaining for remaining in offered if remaining is not protocol]
     if headers.get(_PROTOCOL):
         headers[_PROTOCOL] = b", ".join(offered)
-
-
-def _encode_frame(opcode: int, payload: bytes) -> bytes:
-    size = len(payload)
-    if size <= _SHORT_MAX:
-        length = bytes([size])
-    elif size <= _TWO_BYTES_MAX:
-        length = bytes([_TWO_BYTES]) + size.to_bytes(2, "big")
-    else:
-        length = bytes([_EIGHT_BYTES]) + size.to_bytes(8, "big")
-    return bytes([_FINAL | opcode]) + length + payload
-
-
-@cache
-def _xor_table(key: int) -> bytes:
-    return bytes(byte ^ key for byte in range(256))
-
-
-def _unmask(payload: bytearray, mask: bytearray) -> bytes:
-    """Apply a frame's mask. Four strided translations are faster than an XOR of integers."""
-    for index, key in enumerate(mask):
-        payload[index::4] = payload[index::4].translate(_xor_table(key))
-    return bytes(payload)
-
-
-def _pop_frames(content: bytearray) -> Iterator[_WebSocketFrame]:
-    """Remove and yield the frames at the start of a buffer, a large one as several fragments."""
-    while len(content) > 1:
-        size, start = content[1] & ~_MASKED, 2
-        if size >= _TWO_BYTES:
-            start = 4 if size == _TWO_BYTES else 10
-            size = int.from_bytes(content[2:start], "big")
-        if not content[1] & _MASKED:
-            yield _WebSocketFrame(_CLOSE, b"")  # a client must mask what it sends
-            return
-        first, mask, start = content[0], content[start : start + 4], start + 4
-        received = len(content) - start
-        if received < size and (received < _FRAGMENT_BYTES_MIN or first & _CONTROL):
-            return
-        taken = size if received >= size else received // 4 * 4  # The rest has the same mask.
-        payload = _unmask(content[start : start + taken], mask)
-        del content[: start + taken]
-        if rest := size - taken:
-            content[:0] = bytes([first, _MASKED | _EIGHT_BYTES]) + rest.to_bytes(8) + mask
-        yield _WebSocketFrame(first & 0x0F, payload, bool(first & _FINAL) and not rest)
 
 
 def check_origin(origin: bytes | None, host: bytes, cors: Cors) -> None:

@@ -11,7 +11,6 @@ from decube.snapshots.service import SnapshotDraft, Snapshots
 
 if TYPE_CHECKING:
     from decube.serving.part import Caller
-    from decube.snapshots.dependencies import LimitsUser
     from decube.snapshots.types import SnapshotView
 
 NOT_RESTORED = (*EXPECTED, Damaged, Denied)
@@ -21,17 +20,15 @@ NOT_RESTORED = (*EXPECTED, Damaged, Denied)
 class SnapshotCalls:
     """The gRPC handlers of snapshots."""
 
-    def __init__(self, snapshots: Snapshots, limits: LimitsUser) -> None:
-        self._limits = limits
+    def __init__(self, snapshots: Snapshots) -> None:
         self._snapshots = snapshots
 
     async def create_snapshot(
         self, request: pb.CreateSnapshotRequest, caller: Caller
     ) -> pb.CreateSnapshotResponse:
         """Create a snapshot, and wait for it unless `no_wait` is set."""
-        anonymous = await self._limits(caller.user)
         draft = SnapshotDraft(
-            name=request.name, metadata=dict(request.metadata), anonymous=anonymous
+            name=request.name, metadata=dict(request.metadata), user=caller.user.name
         )
         try:
             if request.no_wait:
@@ -61,12 +58,12 @@ class SnapshotCalls:
         )
 
     async def restore_snapshot(
-        self, request: pb.RestoreSnapshotRequest
+        self, request: pb.RestoreSnapshotRequest, caller: Caller
     ) -> pb.RestoreSnapshotResponse:
         """Restore a snapshot into the running store. The response contains expected errors."""
         try:
             revision = await self._snapshots.restore(
-                request.snapshot_id, skip_hash_check=request.skip_hash_check
+                request.snapshot_id, skip_hash_check=request.skip_hash_check, user=caller.user.name
             )
         except NOT_RESTORED as error:
             return pb.RestoreSnapshotResponse(error=error.message, error_code=error.code)

@@ -34,7 +34,6 @@ from decube.snapshots.types import NAME_LENGTH_MAX, SnapshotProgress, SnapshotVe
 if TYPE_CHECKING:
     from decube.model.recovery import Consequence
     from decube.serving.rest.asgi import Receive, Send
-    from decube.snapshots.dependencies import LimitsUser
     from decube.snapshots.service import Download, Snapshots
 
 STREAMED_SUFFIX: Final = b"/archive"
@@ -62,8 +61,7 @@ Own = Annotated[
     bool,
     Query(
         "Whether to omit the snapshots of other stores in the same location. Pages are then "
-        "joined until one has a restorable snapshot that is not anonymous, which can exceed "
-        "`limit`."
+        "joined until one has a restorable snapshot, which can exceed `limit`."
     ),
 ]
 Wait = Annotated[bool, Query("Whether to wait until the snapshot is completed (the default).")]
@@ -72,8 +70,7 @@ Wait = Annotated[bool, Query("Whether to wait until the snapshot is completed (t
 class SnapshotRoutes:
     """The handlers of the snapshot routes."""
 
-    def __init__(self, snapshots: Snapshots, limits: LimitsUser) -> None:
-        self._limits = limits
+    def __init__(self, snapshots: Snapshots) -> None:
         self._snapshots = snapshots
 
     @get("/api/v1/snapshots", needs("list", "snapshots"), errors=_LOCATION_ERRORS)
@@ -93,7 +90,7 @@ class SnapshotRoutes:
 
     @post(
         "/api/v1/snapshots",
-        needs("create", "snapshots", is_limited=True),
+        needs("create", "snapshots"),
         example={"name": "before-upgrade", "metadata": {"by": "admin"}},
         status=201,
         other_statuses=(202,),
@@ -108,12 +105,12 @@ class SnapshotRoutes:
         A snapshot contains the store at one revision; writes continue. 409 while another one is
         created. With `wait=false` the response is a 202 with the status `creating`: read the
         snapshot by its id later. The creation continues if the client disconnects. With the backend
-        `etcd`, 410 if that revision was compacted: try again. In guarded mode, 401 for a client
-        without credentials beyond the limits of anonymous snapshots.
+        `etcd`, 410 if that revision was compacted: try again.
         """
         creation = body or SnapshotCreation()
-        anonymous = await self._limits(user_of(scope))
-        draft = SnapshotDraft(name=creation.name, metadata=creation.metadata, anonymous=anonymous)
+        draft = SnapshotDraft(
+            name=creation.name, metadata=creation.metadata, user=user_of(scope).name
+        )
         if wait:
             snapshot = await self._snapshots.create(draft)
         else:
@@ -145,7 +142,7 @@ class SnapshotRoutes:
 
     @post(
         "/api/v1/snapshots/{id}/verify",
-        needs("get", "snapshots/verify", name="id", is_limited=True),
+        needs("get", "snapshots/verify", name="id"),
         errors=_LOCATION_ERRORS,
     )
     async def verify_snapshot(self, scope: Scope, snapshot_id: SnapshotId) -> SnapshotVerification:
@@ -154,8 +151,7 @@ class SnapshotRoutes:
         `valid` is false for a damaged snapshot, and for one that no key of the server's identity
         file decrypts.
         """
-        anonymous = await self._limits(user_of(scope))
-        return await self._snapshots.verify(snapshot_id, anonymous=anonymous)
+        return await self._snapshots.verify(snapshot_id, user=user_of(scope).name)
 
     @post(
         "/api/v1/snapshots/{id}/restore",
@@ -182,7 +178,10 @@ class SnapshotRoutes:
             return SnapshotRestored("", consequences=tuple(planned))
         consequences: list[Consequence] = []
         revision = await self._snapshots.restore(
-            snapshot_id, skip_hash_check=options.skip_hash_check, report=consequences.extend
+            snapshot_id,
+            skip_hash_check=options.skip_hash_check,
+            report=consequences.extend,
+            user=user_of(scope).name,
         )
         return SnapshotRestored(str(revision), consequences=tuple(consequences))
 

@@ -2,38 +2,50 @@
 
 The location is the only state: the next snapshot is due one interval after the newest automatic one
 there, even after restarts and if another server created it. A revision that already has a snapshot
-gets no second one, unless that is damaged. Only the leader runs the schedule. Waits have jitter, so
-that servers that started together do not act together. Failures are logged and repeated with
-backoff.
+gets no second one, unless that is damaged. A new location gets one at once, and so do backups of
+applications.
 """
 
 from __future__ import annotations
 
+import asyncio
+import math
+from contextlib import suppress
 from dataclasses import dataclass
-from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
 import structlog
 
 from decube.archives.index import UnfinishedChunks
+from decube.archives.location.distributed import local_files_of
 from decube.archives.location.earlier import CHANGE_DURATION, find_earlier_url
-from decube.kit.backoff import Backoff, BackoffPolicy
+from decube.archives.schedule import JITTER, LeaderSchedule, jittered_delays
+from decube.kit.backoff import BackoffPolicy
 from decube.kit.clock import Clock, SystemClock
+from decube.kit.disk_reserve import read_disk, spare_bytes
 from decube.kit.errors import Closed, Conflict, DecubeError, NotLeader, require
+from decube.kit.presence import path_exists
+from decube.kit.retention import Periods
+from decube.snapshots.retention import AFTER_BACKUPS, creation_time, expired_ids, ids_to_make_room
 from decube.snapshots.service import SnapshotDraft, Snapshots
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
+    from datetime import datetime
 
     from decube.snapshots.dependencies import DumpSource
     from decube.snapshots.manifest import Manifest
 
 POLL_INTERVAL_S_MAX: Final = 30.0
 """The longest time until a new leader continues the schedule."""
-JITTER: Final = 0.1
 RETRY_S_MIN: Final = 5.0
 RETRY_S_MAX: Final = 600.0
 CLEANUP_INTERVAL_S: Final = 3600.0
+FIRST_DELAY_S: Final = 15.0
+"""An installation has then created its first objects."""
+BACKUPS_DELAY_S: Final = 3.0
+"""Backups of several namespaces end close together, and share a snapshot."""
+BACKUPS_INTERVAL_S_MIN: Final = 20.0
 ABANDONED_AFTER_S: Final = 6 * 3600.0
 """How long the chunks of an unfinished snapshot stay unchanged before they are removed."""
 
@@ -47,10 +59,13 @@ class SchedulePlan:
 
     Without an interval none are created. No other server writes to an `exclusive` location. A
     snapshot from before `location_changed_at` is no reason to leave the new location empty.
+    `first_delay_s` returns when a store without any gets one; None for one interval.
     """
 
     interval_s: float | None
     retention_count: int = 10
+    periods: Periods = Periods()  # noqa: RUF009 - immutable
+    first_delay_s: Callable[[], float | None] = lambda: None
     exclusive: bool = False
     location_changed_at: datetime | None = None
 
@@ -83,92 +98,133 @@ class SnapshotSchedule:
         self._skipped_at: datetime | None = None
         interval_s = plan.interval_s or CLEANUP_INTERVAL_S
         self._interval_s = interval_s
-        self._intervals = _jittered_delays(interval_s)
-        self._polls = _jittered_delays(min(POLL_INTERVAL_S_MAX, interval_s))
-        retry_s = min(RETRY_S_MIN, interval_s)
-        self._retries = Backoff(
-            BackoffPolicy(initial_s=retry_s, max_s=max(retry_s, min(RETRY_S_MAX, interval_s)))
+        self._intervals = jittered_delays(interval_s)
+        poll_s, retry_s = min(POLL_INTERVAL_S_MAX, interval_s), min(RETRY_S_MIN, interval_s)
+        self._polls = jittered_delays(poll_s)
+        retry = BackoffPolicy(initial_s=retry_s, max_s=min(RETRY_S_MAX, interval_s))
+        self._schedule = LeaderSchedule(
+            "snapshot schedule",
+            self._run_round,
+            leads=self._leads,
+            poll_s=poll_s,
+            retry=retry,
+            clock=clock,
         )
-        self._due_s = self._cleanup_due_s = clock.monotonic_s()
+        self._cleanup_due_s = clock.monotonic_s()
+        self._has_new_backups = False
+        self._followed_backups_s = -math.inf
+
+    def use(self, plan: SchedulePlan) -> None:
+        """Continue in a new location."""
+        self._plan, self._skipped_at = plan, None
+        self._schedule.request_round()
+
+    def follow_backups(self) -> None:
+        """Take a snapshot soon, so that the newest one knows a backup that has just ended."""
+        self._has_new_backups = True
+        rest_s = self._followed_backups_s + BACKUPS_INTERVAL_S_MIN - self._clock.monotonic_s()
+        self._schedule.request_round(max(BACKUPS_DELAY_S, rest_s))
 
     async def run(self) -> None:
         """Run the schedule until it is cancelled or the server stops."""
-        while True:
-            delay_s = self._polls.next_delay_s()
-            if self._is_leader():
-                try:
-                    await self._run_due_work()
-                except Closed:
-                    return
-                except NotLeader as error:
-                    _log.info("another server runs the schedule", reason=error.message)
-                    self._due_s = self._clock.monotonic_s() + delay_s
-                delay_s = min(delay_s, self._due_s - self._clock.monotonic_s())
-            await self._clock.sleep(delay_s)
+        await self._schedule.run()
 
-    async def _run_due_work(self) -> None:
+    async def _leads(self) -> bool:
+        return self._is_leader()
+
+    async def _run_round(self) -> float:
         """Remove unfinished snapshots and create a new one, if they are due."""
-        now_s = self._clock.monotonic_s()
-        if now_s < self._due_s:
-            return
-        try:
-            if now_s >= self._cleanup_due_s:
-                self._cleanup_due_s = now_s + CLEANUP_INTERVAL_S
-                await self._remove_unfinished_snapshots()
-            remaining_s = await self._create_snapshot_if_due()
-        except (Closed, NotLeader):
-            raise
-        except DecubeError as error:
-            self._service.metrics.failed()
-            delay_s = self._retries.next_delay_s()
-            _log.warning(
-                "the snapshot schedule failed",
-                location=self._service.index.location.url,
-                error=error.message,
-                retry_in_s=round(delay_s, 1),
-            )
-        else:
-            delay_s = remaining_s
-        self._due_s = self._clock.monotonic_s() + delay_s
+        if (now_s := self._clock.monotonic_s()) >= self._cleanup_due_s:
+            self._cleanup_due_s = now_s + CLEANUP_INTERVAL_S
+            await self._remove_unfinished_snapshots()
+        return await self._create_snapshot_if_due()
 
     async def _create_snapshot_if_due(self) -> float:
         """Create a snapshot if it is due; return the time until the location is listed again."""
         if self._plan.interval_s is None:
             return CLEANUP_INTERVAL_S
-        manifests = await self._service.index.all()
-        self._service.metrics.listed(manifests)
-        # Several stores can share a location; each counts and deletes only its own snapshots.
-        status = await self._source.status()
-        cluster_id = f"{status.cluster_id:016x}"
-        # An anonymous snapshot is no reason to skip one: the owner deletes those to make room.
-        manifests = [
-            manifest
-            for manifest in manifests
-            if manifest.cluster_id == cluster_id
-            and not manifest.anonymous
-            and not await self._is_of_original(manifest)
-        ]
-        automatic = [manifest for manifest in manifests if manifest.kind == "automatic"]
-        remaining_s = self._seconds_until_due(self._newest_snapshot(automatic))
+        follows_backups, self._has_new_backups = self._has_new_backups, False
+        try:
+            return await self._create_unless_current(follows_backups=follows_backups)
+        except DecubeError:
+            self._has_new_backups |= follows_backups
+            raise
+
+    async def _create_unless_current(self, *, follows_backups: bool) -> float:
+        try:
+            status = await self._source.status()
+            manual, automatic = await self._list_own(f"{status.cluster_id:016x}")
+            remaining_s = await self._seconds_until_due(automatic)
+        except Closed, NotLeader:
+            raise
+        except DecubeError:
+            self._service.metrics.failed()  # The service counts the failures of a snapshot itself.
+            raise
         # A jittered wait can end a little early.
-        if remaining_s > self._interval_s * JITTER:
-            return remaining_s - self._interval_s * JITTER + self._polls.next_delay_s()
-        newest = self._newest_snapshot(manifests)
+        is_due = remaining_s <= min(self._interval_s * JITTER, self._early_s_max(automatic))
+        if not is_due and not follows_backups:
+            return self._wait_s(remaining_s)
+        newest = self._newest_snapshot([*manual, *automatic])
         if newest is not None and await self._is_backup_of(newest, status.revision):
             self._service.metrics.skipped()
             self._skipped_at = self._clock.now()
             return self._intervals.next_delay_s()
+        await self._make_room(automatic)
         try:
-            await self._service.create(SnapshotDraft(kind="automatic"))
-        except Conflict:
-            return self._polls.next_delay_s()  # a user is creating one
-        except Closed:
-            raise
-        except DecubeError:
-            return self._retries.next_delay_s()  # the service has logged it
-        self._retries.reset()
+            metadata = {} if is_due else AFTER_BACKUPS
+            draft = SnapshotDraft(kind="automatic", metadata=metadata, user="system:snapshots")
+            created = await self._service.create(draft)
+        except Conflict:  # A user is creating one.
+            self._has_new_backups |= follows_backups
+            return self._polls.next_delay_s()
+        if follows_backups:
+            self._followed_backups_s = self._clock.monotonic_s()
+        automatic = [await self._service.index.get(created.id), *automatic]
         await self._delete_old_snapshots(self._ids_beyond_retention(automatic))
-        return self._intervals.next_delay_s()
+        return self._intervals.next_delay_s() if is_due else self._wait_s(remaining_s)
+
+    def _early_s_max(self, automatic: Sequence[Manifest]) -> float:
+        """Return by how much a snapshot may come early: the first one's delay has no jitter."""
+        return math.inf if automatic or self._plan.first_delay_s() is None else 0.0
+
+    def _wait_s(self, remaining_s: float) -> float:
+        early_s = remaining_s - self._interval_s * JITTER
+        return early_s + self._polls.next_delay_s() if early_s > 0 else remaining_s
+
+    async def _list_own(self, cluster_id: str) -> tuple[list[Manifest], Sequence[Manifest]]:
+        """Return this cluster's manual and automatic snapshots; others can share the location."""
+        index, owner = self._service.index, self._service.owner
+        listed = await index.all()
+        self._service.metrics.listed(listed)
+        manifests = [
+            manifest
+            for manifest in listed
+            if manifest.cluster_id == cluster_id and not await self._is_of_original(manifest)
+        ]
+        manual = [manifest for manifest in manifests if manifest.kind == "manual"]
+        automatic = [manifest for manifest in manifests if manifest.kind == "automatic"]
+        return manual, (await owner.sort(index, automatic)).own if owner else automatic
+
+    async def _make_room(self, automatic: Sequence[Manifest]) -> None:
+        """Delete the oldest snapshots of a disk on which the next one would use the reserve."""
+        index = self._service.index
+        if (files := local_files_of(index.location)) is None:
+            return
+
+        def plan() -> list[str]:
+            directory, damage_of = files.path(index.root), self._service.damaged.error_of
+            here = [
+                manifest
+                for manifest in automatic
+                if path_exists(files.path(index.folder(manifest.id))) and not damage_of(manifest.id)
+            ]
+            spare, free = spare_bytes(directory), read_disk(directory).free.size_bytes
+            return ids_to_make_room(here, self._plan.retention_count, spare, free)
+
+        with suppress(OSError):  # The snapshot then fails with a better message.
+            if ids := await asyncio.to_thread(plan):
+                _log.warning("old automatic snapshots make room on their disk", count=len(ids))
+                await self._delete_old_snapshots(ids)
 
     async def _is_of_original(self, manifest: Manifest) -> bool:
         """Return whether a snapshot is of a machine that this one was copied from.
@@ -176,7 +232,7 @@ class SnapshotSchedule:
         That has the same cluster id, and still writes to the location that this one has left.
         """
         changed_at, index = self._plan.location_changed_at, self._service.index
-        if changed_at is None or _creation_time(manifest) <= changed_at + CHANGE_DURATION:
+        if changed_at is None or creation_time(manifest) <= changed_at + CHANGE_DURATION:
             return False
         return bool(await find_earlier_url(index.location, index.manifest_key(manifest.id)))
 
@@ -184,16 +240,15 @@ class SnapshotSchedule:
         """Return whether a snapshot has this revision, all its chunks, and no known damage."""
         if manifest.etcd_revision != str(revision):
             return False
-        if (changed_at := self._plan.location_changed_at) and _creation_time(manifest) < changed_at:
+        if (changed_at := self._plan.location_changed_at) and creation_time(manifest) < changed_at:
             return False
         await self._service.damaged.check_chunk_sizes(manifest)
         return not self._service.damaged.error_of(manifest.id)
 
-    def _ids_beyond_retention(self, earlier: Sequence[Manifest]) -> list[str]:
-        """Return the snapshots that a new one replaces. A damaged one displaces no intact one."""
-        kept, damage_of = self._plan.retention_count - 1, self._service.damaged.error_of
-        intact = [manifest for manifest in earlier if not damage_of(manifest.id)]
-        return [*_expired_ids(intact, kept), *filter(damage_of, _expired_ids(earlier, kept))]
+    def _ids_beyond_retention(self, automatic: Sequence[Manifest]) -> list[str]:
+        """Return the snapshots that have expired. A damaged one displaces no intact one."""
+        damaged = {m.id for m in automatic if self._service.damaged.error_of(m.id)}
+        return expired_ids(automatic, self._plan.retention_count, self._plan.periods, damaged)
 
     async def _delete_old_snapshots(self, ids: Sequence[str]) -> None:
         """Delete old snapshots. The next run deletes those that are being read.
@@ -206,7 +261,7 @@ class SnapshotSchedule:
                 deleted = await self._service.delete(snapshot_id)
             except Conflict:
                 continue
-            except (Closed, NotLeader):
+            except Closed, NotLeader:
                 raise
             except DecubeError as error:
                 _log.warning("old automatic snapshots stay", count=len(ids), error=error.message)
@@ -220,13 +275,21 @@ class SnapshotSchedule:
         A time in the future comes from a wrong clock, here or on another server, and is ignored.
         """
         now = self._clock.now()
-        past = [manifest for manifest in manifests if _creation_time(manifest) <= now]
-        return max(past, key=_creation_time, default=None)
+        past = [manifest for manifest in manifests if creation_time(manifest) <= now]
+        return max(past, key=creation_time, default=None)
 
-    def _seconds_until_due(self, newest: Manifest | None) -> float:
+    async def _seconds_until_due(self, automatic: Sequence[Manifest]) -> float:
         """Return the time until the next snapshot is due, at most one interval."""
-        now = self._clock.now()
-        timestamps = [self._started_at if newest is None else _creation_time(newest)]
+        now, index = self._clock.now(), self._service.index
+        if self._skipped_at is None:
+            last, first_delay_s = self._newest_snapshot(automatic), self._plan.first_delay_s()
+            if last is None and first_delay_s is not None:
+                uptime_s = max((now - self._started_at).total_seconds(), 0.0)
+                return min(first_delay_s, self._interval_s) - uptime_s
+            if last and await find_earlier_url(index.location, index.manifest_key(last.id)):
+                return 0.0
+        newest = self._newest_snapshot([m for m in automatic if m.metadata != AFTER_BACKUPS])
+        timestamps = [self._started_at if newest is None else creation_time(newest)]
         if self._skipped_at is not None:
             timestamps.append(self._skipped_at)
         past = [timestamp for timestamp in timestamps if timestamp <= now]
@@ -237,38 +300,10 @@ class SnapshotSchedule:
         """Remove unfinished snapshots. A failure must not prevent new ones."""
         try:
             removed = await self._unfinished.remove_abandoned(lambda: self._service.own_ids)
-        except (Closed, NotLeader):
+        except Closed, NotLeader:
             raise
         except DecubeError as error:
             _log.warning("chunks of unfinished snapshots stay", error=error.message)
             return
         if removed:
             _log.info("chunks of unfinished snapshots were removed", ids=list(removed))
-
-
-def _expired_ids(manifests: Sequence[Manifest], kept: int) -> list[str]:
-    """Return the ids of the snapshots that are not among the newest `kept`.
-
-    Neither order is reliable alone: clocks can be wrong, and an etcd that was restored continues at
-    a lower revision with the same cluster id. So a snapshot stays if it is new by either order.
-    """
-    orders = (_creation_time, _snapshot_revision)
-    new = {
-        manifest.id
-        for order in orders
-        for manifest in sorted(manifests, key=order, reverse=True)[:kept]
-    }
-    return [manifest.id for manifest in manifests if manifest.id not in new]
-
-
-def _creation_time(manifest: Manifest) -> datetime:
-    return datetime.fromisoformat(manifest.created_at)
-
-
-def _snapshot_revision(manifest: Manifest) -> int:
-    return int(manifest.etcd_revision)
-
-
-def _jittered_delays(seconds: float) -> Backoff:
-    """Return a source of delays of about this length, with jitter."""
-    return Backoff(BackoffPolicy(initial_s=seconds, max_s=seconds, factor=1.0, jitter=JITTER))

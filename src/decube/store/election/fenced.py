@@ -8,7 +8,7 @@ that term is over, nothing is written, and `NotLeader` names the present leader.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from decube.kit.errors import Internal, NotLeader
 from decube.store.election.election import READ_HOLDER, Election, compare_term, observation
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
     from decube.store.election.election import Observation
     from decube.store.protocol import Store
     from decube.store.types import Revision
-
-Result = TypeVar("Result")
 
 
 class FencedStore(DelegatingStore):
@@ -51,7 +49,9 @@ class FencedStore(DelegatingStore):
             raise Internal("a nested transaction returned another result")
         return result
 
-    async def _call(self, operation: str, call: Callable[[Store], Awaitable[Result]]) -> Result:
+    async def _call[Result](
+        self, operation: str, call: Callable[[Store], Awaitable[Result]]
+    ) -> Result:
         if operation in WRITES:
             observed = await self._election.observe()
             if observed.leader is None or observed.leader.term != self._term:

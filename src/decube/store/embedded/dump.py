@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final, Literal, Self, TypeVar
+from typing import TYPE_CHECKING, Final, Literal, Self
 
 from decube import _native
 from decube.kit.errors import Corrupt
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
 
     from decube.store.dumps import DumpFile, DumpPiece
 
-T = TypeVar("T")
 
 PIECE_BYTES = 2 * 1024 * 1024
 _ETCD_ACCESS: Final = ("auth", "user", "role")
@@ -106,7 +105,7 @@ async def _install_dump_file(installer: _native.DumpInstaller, file: DumpFile) -
     file.finish(*read)
 
 
-async def await_uninterrupted(call: Coroutine[None, None, T]) -> T:
+async def await_uninterrupted[T](call: Coroutine[None, None, T]) -> T:
     """Await a call that cannot be undone, deferring any cancellation until it ends.
 
     The cancellation is raised as `CancelledTooLate` if the call succeeded. So the caller neither

@@ -32,6 +32,13 @@ class EtcdListener:
             handshake_failures=handshake_failures,
         )
 
+    def revoke_certificates(self, revoked_before_s: dict[str, int]) -> None:
+        """Close all connections, also later ones, with a user's certificate from before a time.
+
+        This replaces the earlier call. Certificates that name a host are servers', and stay valid.
+        """
+        self._native.revoke_certificates(revoked_before_s)
+
     async def stop(self, grace_s: float = STOP_GRACE_S) -> None:
         """Stop accepting connections, and close open ones after `grace_s`. Idempotent."""
         await asyncio.to_thread(self._native.stop, grace_s)

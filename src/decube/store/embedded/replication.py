@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal, TypeVar
+from typing import TYPE_CHECKING, Literal
 
 import msgspec
 
@@ -18,8 +18,6 @@ from decube.store.embedded.errors import translate
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Self
-
-T = TypeVar("T")
 
 
 class PeerTls(msgspec.Struct, frozen=True, kw_only=True):
@@ -110,7 +108,7 @@ class Replication:
         await asyncio.to_thread(self._native.stop)
 
 
-async def _call_engine_in_thread(call: Callable[[], T]) -> T:
+async def _call_engine_in_thread[T](call: Callable[[], T]) -> T:
     try:
         return await asyncio.to_thread(call)
     except _native.StoreError as error:

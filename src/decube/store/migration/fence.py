@@ -15,9 +15,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import AlreadyExists, DecubeError, Exhausted, NotFound, Unavailable
-from decube.pb.etcd import rpc_pb2 as rpc
 from decube.store.quota import MIGRATION_FENCE
-from decube.store.remote import methods
 from decube.store.types import LeaseId
 
 if TYPE_CHECKING:
@@ -40,11 +38,8 @@ async def make_source_writable(source: RemoteStore) -> None:
 @asynccontextmanager
 async def make_source_read_only(source: RemoteStore) -> AsyncIterator[None]:
     """Make the source read-only. It stays so, unless the block fails."""
-    message = rpc.AlarmRequest(
-        action=rpc.AlarmRequest.ACTIVATE, memberID=MIGRATION_FENCE.member_id, alarm=rpc.NOSPACE
-    )
     try:
-        await source.send(methods.ALARM, message)
+        await source.arm(MIGRATION_FENCE)
         yield
     except BaseException:
         try:

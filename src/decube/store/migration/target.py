@@ -172,7 +172,7 @@ class Target:
         request = self._build_guarded_txn([*batch, (RECORD_KEY, value, 0)])
         try:
             response = await self.store.send(methods.RAW_TXN, request)
-        except (TooLarge, Invalid):
+        except TooLarge, Invalid:
             if not batch:
                 raise
             await self._send_changes(batch)

@@ -14,13 +14,13 @@ from decube.kit.errors import DecubeError, Invalid, Unauthenticated, Unavailable
 from decube.pb.etcd import rpc_pb2 as rpc
 from decube.pb.etcd.auth_pb2 import UserAddOptions
 from decube.store.remote import methods
+from decube.store.remote.errors import AuthDisabled
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.store.remote import RemoteStore
 
-_DISABLED: Final = "authentication is not enabled"
 # etcd gives this role all permissions, and reports one that cannot be granted.
 _ROOT: Final = "root"
 
@@ -62,8 +62,8 @@ async def _is_auth_enabled(store: RemoteStore) -> bool:
         request = rpc.AuthenticateRequest(name="-")
         try:
             await store.send(methods.AUTHENTICATE, request)
-        except Invalid as error:
-            return error.message != _DISABLED
+        except AuthDisabled:
+            return False
         except DecubeError:
             return True
         return True

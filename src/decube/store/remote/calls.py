@@ -6,7 +6,7 @@ learner, or without a leader). A write that was sent raises `Unavailable` instea
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from decube.kit.backoff import Backoff
 from decube.kit.errors import DecubeError, Unauthenticated, Unavailable
@@ -23,8 +23,6 @@ if TYPE_CHECKING:
     from decube.store.remote.methods import Method
     from decube.store.remote.options import Metadata, RemoteOptions
 
-Request = TypeVar("Request")
-Response = TypeVar("Response")
 
 # With it, a member that is cut off from its cluster rejects a call at once.
 REQUIRE_LEADER: Final[Metadata] = (("hasleader", "true"),)
@@ -42,7 +40,7 @@ class RpcCaller:
         self._clock = clock
         self._has_succeeded = False
 
-    async def unary(
+    async def unary[Request, Response](
         self,
         method: Method[Request, Response],
         request: Request,
@@ -61,7 +59,7 @@ class RpcCaller:
             send, idempotent=idempotent, request_bytes=lambda: len(method.encode(request))
         )
 
-    async def run(
+    async def run[Response](
         self,
         send: Callable[[Member, Metadata, float], Awaitable[Response]],
         *,
@@ -94,7 +92,7 @@ class RpcCaller:
                 raise failure
             await self._clock.sleep(delay_s)
 
-    async def _send_with_token_renewal(
+    async def _send_with_token_renewal[Response](
         self,
         member: Member,
         send: Callable[[Member, Metadata, float], Awaitable[Response]],

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from decube.kit.backoff import Backoff
 from decube.kit.errors import NOT_SENT, Closed, Unavailable
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.store.remote.options import RemoteOptions
 
-Result = TypeVar("Result")
 _CONNECT_COUNT: Final = attrgetter("connect_count")
 
 
@@ -91,7 +90,7 @@ class Connection:
         while self._reads_elsewhere:
             self._reads_elsewhere.pop().reschedule(0)
 
-    async def until_fail_back(self, member: Member, read: Awaitable[Result]) -> Result:
+    async def until_fail_back[Result](self, member: Member, read: Awaitable[Result]) -> Result:
         """Wait for a read from a member's stream. Raises `TimeoutError` at `fail_back`."""
         if member is self._members[0]:
             return await read

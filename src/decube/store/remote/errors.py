@@ -26,7 +26,7 @@ from decube.kit.errors import (
     Unimplemented,
 )
 from decube.kit.grpc.status import RpcError, StatusCode
-from decube.store.types import QUOTA, QUOTA_HINT, REQUEST_BYTES_MAX
+from decube.store.types import QUOTA, QUOTA_HINT, REQUEST_BYTES_MAX, JobsDenied
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -46,6 +46,18 @@ _UNKNOWN_REVISION = 0
 # A gRPC server of etcd accepts messages that are this much larger than its request limit.
 _GRPC_OVERHEAD_BYTES: Final = 512 * 1024
 _MESSAGE_TOO_LARGE: Final = re.compile(r"message larger than max \(\d+ vs\. (\d+)\)")
+_ABOUT_JOBS: Final = "permission denied: jobs, runs and schedules"
+_STALE: Final = (
+    "invalid auth token",
+    "revision of auth store is old",
+    # Authentication was enabled after this session had found it disabled.
+    "user name is empty",
+)
+
+
+class AuthDisabled(Invalid):
+    """The store has no users, so it gives out no token."""
+
 
 _USERS_HINT = (
     "the store has users: `etcdctl --user NAME` asks for a password, and `decube migrate` has "
@@ -75,6 +87,7 @@ _BY_TEXT: Mapping[str, Callable[[str], DecubeError]] = {
     ),
     "authentication failed, invalid user ID or password": Unauthenticated,
     "auth: authentication failed, password was given for no password user": Unauthenticated,
+    "authentication is not enabled": AuthDisabled,
     "user name is empty": lambda text: Unauthenticated(text, hint=_USERS_HINT),
     # A stream started with a token that etcd has forgotten since: the next one gets a new token.
     "invalid auth token": Unavailable,
@@ -115,12 +128,19 @@ def translate(error: RpcError, *, request_bytes: int = 0) -> DecubeError:
         return _request_too_large_error(
             request_bytes, limit_bytes=int(match[1]) - _GRPC_OVERHEAD_BYTES
         )
+    if text.startswith(_ABOUT_JOBS):
+        return JobsDenied(text)
     factory = _BY_TEXT.get(text) or _BY_CODE.get(code)
     return (
         factory(text)
         if factory is not None
         else Unavailable(f"the store is unavailable: {details}")
     )
+
+
+def is_stale_token(error: RpcError) -> bool:
+    """Return whether a call has failed because of its token, so that a new one can help."""
+    return error.message.removeprefix(PREFIX) in _STALE
 
 
 def _without_prefixes(message: str) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Closed
 from decube.kit.grpc.status import RpcError, StatusCode
@@ -24,8 +24,6 @@ if TYPE_CHECKING:
     from decube.store.remote.options import Endpoint, Metadata, RemoteOptions
     from decube.store.remote.tls import ConnectionCertificates
 
-Request = TypeVar("Request")
-Response = TypeVar("Response")
 
 # The first patch release of a minor version whose responses to progress requests do not overtake
 # events (https://github.com/etcd-io/etcd/issues/15220). Later minor versions have no such bug.
@@ -82,7 +80,7 @@ class Member:
         if self._connecting is not None:
             await asyncio.wait([self._connecting])
 
-    async def unary(
+    async def unary[Request, Response](
         self,
         method: Method[Request, Response],
         request: Request,
@@ -94,7 +92,7 @@ class Member:
         response, _ = await self._transport.unary(self._require_channel(), call, method.decode)
         return response
 
-    async def repeat(
+    async def repeat[Request, Response](
         self,
         method: Method[Request, Response],
         request: Request,
@@ -106,7 +104,7 @@ class Member:
         call = Call(method.path, method.encode(request), metadata, timeout_s)
         await self._transport.repeat(self._require_channel(), call, count)
 
-    def stream(
+    def stream[Request, Response](
         self,
         method: Method[Request, Response],
         request: Request,

@@ -7,7 +7,7 @@ use the generated messages.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from decube import _native
 from decube.kit.errors import Invalid
@@ -20,14 +20,9 @@ if TYPE_CHECKING:
 
     from decube.store.types import Txn
 
-Request = TypeVar("Request")
-Response = TypeVar("Response")
-RequestMessage = TypeVar("RequestMessage", bound="Message")
-ResponseMessage = TypeVar("ResponseMessage", bound="Message")
-
 
 @dataclass(frozen=True, slots=True)
-class Method(Generic[Request, Response]):
+class Method[Request, Response]:
     """A gRPC method."""
 
     path: str
@@ -35,7 +30,7 @@ class Method(Generic[Request, Response]):
     decode: Callable[[bytes], Response]
 
 
-def _generated(
+def _generated[RequestMessage: "Message", ResponseMessage: "Message"](
     name: str, types: Callable[[], tuple[type[RequestMessage], type[ResponseMessage]]]
 ) -> Method[RequestMessage, ResponseMessage]:
     """Return a method. `types` is a function, because naming a message imports all of them."""

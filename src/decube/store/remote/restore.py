@@ -218,7 +218,7 @@ class RemoteRestore:
         """Ask without writing: etcd also checks the permissions of a branch that it skips."""
         try:
             await self._store.txn(Txn(compares=(_NEVER,), success=(Delete(_EVERYTHING),)))
-        except (Denied, Unavailable):
+        except Denied, Unavailable:
             return False
         return True
 

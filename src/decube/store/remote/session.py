@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.errors import NOT_SENT, Unavailable
 from decube.kit.grpc.status import RpcError
 from decube.store.remote import messages as rpc
-from decube.store.remote.errors import PREFIX, translate
+from decube.store.remote.errors import AuthDisabled, is_stale_token, translate
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -31,13 +31,6 @@ NO_METADATA: Final[Metadata] = ()
 STREAM_TOKEN_AGE_S_MAX: Final = 60.0
 
 _ALL_KEYS: Final[Metadata] = (("decube-all-keys", "true"),)
-_DISABLED: Final = "authentication is not enabled"
-_STALE: Final = (
-    "invalid auth token",
-    "revision of auth store is old",
-    # Authentication was enabled after this session had found it disabled.
-    "user name is empty",
-)
 _log = logging.getLogger("decube.store")
 
 
@@ -106,8 +99,7 @@ class Session:
 
     def is_stale_token_error(self, error: RpcError) -> bool:
         """Return whether a call failed because of its token, and a new token can help."""
-        text = error.message.removeprefix(PREFIX)
-        return self._credentials is not None and text in _STALE
+        return self._credentials is not None and is_stale_token(error)
 
     def forget(self) -> None:
         """Drop the cached token, so that the next call authenticates again."""
@@ -119,10 +111,10 @@ class Session:
         try:
             response = await self._authenticate(request)
         except RpcError as error:
-            if error.message.removeprefix(PREFIX) == _DISABLED:
+            failure = translate(error)
+            if isinstance(failure, AuthDisabled):
                 self._warn_auth_disabled(credentials)
                 return NO_METADATA
-            failure = translate(error)
             if isinstance(failure, Unavailable):
                 raise Unavailable(failure.message, reason=NOT_SENT) from error
             raise failure from error

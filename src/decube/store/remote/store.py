@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, Self
 
 import msgspec
 
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Closed, DecubeError, NotFound, Unimplemented
+from decube.kit.errors import Closed, DecubeError, Exhausted, NotFound, Unimplemented
 from decube.kit.grpc.status import RpcError
 from decube.store.remote import messages as rpc
 from decube.store.remote import methods
@@ -19,8 +20,10 @@ from decube.store.remote.member import (
     Member,
     version_orders_watch_progress,
 )
+from decube.store.remote.withdrawal import write_on_full_etcd
 from decube.store.types import (
     NO_LEASE,
+    QUOTA,
     Alarm,
     LeaseGrant,
     LeaseId,
@@ -35,7 +38,6 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.store.protocol import StoreDump, Watch
-    from decube.store.remote.calls import Request, Response
     from decube.store.remote.methods import Method
     from decube.store.remote.options import Metadata, RemoteOptions
     from decube.store.remote.watch import RemoteWatch
@@ -60,6 +62,7 @@ class RemoteStore:
         self._connection = Connection(options, clock)
         self._calls = RpcCaller(self._connection, options, clock)
         self._watches: set[RemoteWatch] = set()
+        self._withdrawal_lock = asyncio.Lock()
 
     @classmethod
     async def connect(cls, options: RemoteOptions, clock: Clock = _SYSTEM_CLOCK) -> Self:
@@ -108,9 +111,17 @@ class RemoteStore:
 
     async def txn(self, request: Txn) -> TxnResult:
         """Evaluate a transaction; see `Store.txn`."""
-        return await self._calls.unary(methods.TXN, request)
+        try:
+            return await self._calls.unary(methods.TXN, request)
+        except Exhausted as error:
+            if not request.withdraws_access or error.details.get("reason") != QUOTA:
+                raise
+            async with self._withdrawal_lock:
+                return await write_on_full_etcd(self, request, error)
 
-    async def send(self, method: Method[Request, Response], request: Request) -> Response:
+    async def send[Request, Response](
+        self, method: Method[Request, Response], request: Request
+    ) -> Response:
         """Send a raw, idempotent etcd RPC: for calls that `Store` lacks, and for bulk data."""
         return await self._calls.unary(method, request, idempotent=True)
 
@@ -209,6 +220,15 @@ class RemoteStore:
             Alarm(raised.memberID, rpc.AlarmType.Name(raised.alarm)) for raised in response.alarms
         )
 
+    async def arm(self, alarm: Alarm) -> None:
+        """Raise an alarm."""
+        message = rpc.AlarmRequest(
+            action=rpc.AlarmRequest.ACTIVATE,
+            memberID=alarm.member_id,
+            alarm=rpc.AlarmType.Value(alarm.name),
+        )
+        await self.send(methods.ALARM, message)
+
     async def disarm(self, alarm: Alarm) -> None:
         """Disarm an alarm, if it is raised."""
         message = rpc.AlarmRequest(
@@ -253,7 +273,7 @@ class RemoteStore:
             await watch.close()
         await self._connection.close()
 
-    async def _send_leaderless_request(
+    async def _send_leaderless_request[Request, Response](
         self, method: Method[Request, Response], request: Request
     ) -> Response:
         """Send an idempotent request that a member without a leader can serve."""

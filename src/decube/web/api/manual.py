@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 
 from decube.kit.http.negotiation import accepts_gzip
+from decube.manual.former_names import FORMER_NAMES, current_name
 from decube.manual.site import Manifest, read_compressed, read_manifest
 from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.errors import HttpError
@@ -53,6 +54,8 @@ class ManualRoutes:
         if name == "manual.json":
             return Response(200, msgspec.json.encode({"version": _manifest().version}))
         page = f"{name}.html"
+        if (former := name.removesuffix(".html")) in FORMER_NAMES:
+            page = f"{current_name(former)[0]}.html"
         if page in _manifest().etags:
             location = f"../{page}" if scope["raw_path"].endswith(b"/") else page
             return Response(307, b"", ((b"location", location.encode()),))

@@ -74,7 +74,7 @@ class WebRoutes:
                 hint="run `decube login --web --address unix:DATA_DIR/rest.sock` on the machine of "
                 "the server, as its user",
             )
-        code = self._sessions.new_code(Credential(authorization, identity))
+        code = self._sessions.new_code(Credential(authorization, identity, user_of(scope).name))
         return WebCode(code=code, expires_in_seconds=CODE_S_MAX)
 
     @post(SESSIONS_PATH, PUBLIC_ROUTE, example={"code": "BCDF-GHJK"}, status=201)

@@ -54,12 +54,20 @@ class Caller:
 
     def open(self, request: Request) -> http.client.HTTPResponse:
         """Make an HTTP request, and wait only for the headers."""
+        self.start(request)
+        return self._http.getresponse()
+
+    def finish(self) -> Outcome:
+        """Return the response to the request of `start`."""
+        return self.read(self._http.getresponse())
+
+    def start(self, request: Request) -> None:
+        """Send an HTTP request, and wait for nothing."""
         media_type = "json" if request.body.startswith(b"{") else "octet-stream"
         media_type = "merge-patch+json" if request.method == "PATCH" else media_type
         headers = self._headers | {"content-type": f"application/{media_type}"}
         self._http.request(request.method, request.path, request.body or None, headers)
         self._is_endless = any(word in request.path for word in ("watch", "follow", "/live"))
-        return self._http.getresponse()
 
     def read(self, response: http.client.HTTPResponse) -> Outcome:
         """Read a response, with its headers."""

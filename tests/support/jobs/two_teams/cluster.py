@@ -87,6 +87,20 @@ class Team:
             "POST", "/api/v1/triggers", secret=f"{self._text}-" * 8, scheme="github", **common
         )
 
+    def start_run_as_account(self) -> str:
+        """Start a run of a job with a new service account, and return its token."""
+        self._create("/api/v1", "serviceaccounts")
+        self._call("POST", JOBS, name="robot", command=["true"], service_account=self.name)
+        self._call("POST", RUNS, job="robot")
+        work = self._execute("POST", "work", session=self.session, free=1, wait_seconds=20)
+        return str(work["assignments"][0]["environment"][protocol.TOKEN_VARIABLE])
+
+    def finish(self) -> None:
+        """End the active run, for which a deletion of the namespace waits, and the session."""
+        result = {"run": self.runs["RUNNING"], "attempt": 1, "state": "FAILED", "exit_code": 1}
+        self._execute("POST", "reports", session=self.session, reports=[result])
+        self.executor.call("DELETE", f"{EXECUTORS}/{self.name}/sessions/{self.session}")
+
     def _add_git_source(self) -> None:
         """Add a source with a problem: the server fetches nothing from a loopback address."""
         url = f"https://{self._node.rest_address}/{self._text}.git"
@@ -100,7 +114,7 @@ class Team:
     def _create_kubernetes_objects(self) -> None:
         text, core = self._text, "/api/v1"
         self._create(core, "serviceaccounts")
-        self._bind(f"system:serviceaccount:{self.name}:{self.name}", "edit")
+        self.bind(f"system:serviceaccount:{self.name}:{self.name}", "edit")
         self._create(core, "secrets", stringData={"key": f"{text}-of-kubernetes"})
         self._create(core, "configmaps", data={"key": text})
         self._create(core, "pods", spec={"containers": [{"name": "main", "image": text}]})
@@ -168,10 +182,11 @@ class Team:
         token = self._ada.call("POST", TOKENS, body={"name": name, "groups": ["approvers"]})[
             "token"
         ]
-        self._bind(name, role)
+        self.bind(name, role)
         return Member(self._node.rest_address, token)
 
-    def _bind(self, user: str, role: str) -> None:
+    def bind(self, user: str, role: str) -> None:
+        """Grant a role in the namespace."""
         path = f"{ACCESS}/namespaces/{self.name}/grants"
         self._ada.call("PUT", path, query={"role": role, "user": user})
 

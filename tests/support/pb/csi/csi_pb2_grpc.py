@@ -6,7 +6,7 @@ import warnings
 
 from decube.pb.csi import csi_pb2 as csi_dot_csi__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 

@@ -6,7 +6,7 @@ import warnings
 
 from decube.pb.devices import dra_pb2 as devices_dot_dra__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 

@@ -6,7 +6,7 @@ import warnings
 
 from decube.pb.devices import pod_resources_pb2 as devices_dot_pod__resources__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 

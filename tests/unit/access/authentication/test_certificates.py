@@ -13,6 +13,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from decube.access.authentication.certificates import CertificateUsers
+from decube.access.retired_machines import raise_generation, row_name_of_user
 from decube.access.users import ADMINISTRATORS, AUTHENTICATED
 from decube.kit.errors import Unauthenticated
 
@@ -73,3 +74,14 @@ async def test_a_certificate_ends_during_a_connection(server: Server) -> None:
     await server.pass_time(3600)
     with pytest.raises(Unauthenticated, match="client certificate has expired"):
         await server.user(certificate=presented)
+
+
+async def test_the_certificates_of_a_user_can_be_revoked(server: Server) -> None:
+    revoked_at_s = int(BEGIN.timestamp()) + 1
+    await raise_generation(server.store, row_name_of_user("Ada L/é"), revoked_at_s)
+    await raise_generation(server.store, row_name_of_user("earlier"), revoked_at_s - 1)
+    await server.settled()
+    with pytest.raises(Unauthenticated, match="was revoked"):
+        await server.user(certificate=certificate("Ada L/é", groups=(ADMINISTRATORS,)))
+    for name in ("bob", "earlier"):
+        assert (await server.user(certificate=certificate(name))).name == name

@@ -138,6 +138,14 @@ async def test_a_rejection_names_the_role_and_the_command_that_grants_it(access:
     access.authorizer.check(JANE, action("delete pods", "team", "web"))
 
 
+async def test_a_member_is_not_advised_to_get_a_role_in_the_whole_cluster(access: Access) -> None:
+    await access.create(bind("admin", "jane", namespace="team"))
+    for text in ("get nodeinfo.decube", "create tokens.decube", "list pods"):
+        with pytest.raises(Denied) as rejected:
+            access.authorizer.check(JANE, action(text))
+        assert "access grant" not in rejected.value.details["hint"]
+
+
 async def test_a_rejection_names_the_namespaces_that_need_no_new_grant(access: Access) -> None:
     """After a forgotten `--namespace`, the hint only asked for a wider grant."""
 

@@ -12,8 +12,9 @@ from tests.support.access.policies import Access, access_over, action, bind, met
 from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX
 
-from decube.access.authorization.built_in_roles import AUTO_UPDATE
+from decube.access.authorization.built_in_roles import AUTO_UPDATE, BUILT_IN_ROLES
 from decube.access.authorization.kinds import CLUSTER_ROLES
+from decube.access.authorization.rules import actions
 from decube.access.authorization.types import ClusterRole
 
 if TYPE_CHECKING:
@@ -78,6 +79,7 @@ async def wait_until_allowed(access: Access, who: User, text: str) -> None:
     async with asyncio.timeout(WAIT_S_MAX):
         while not access.authorizer.allows(who, action(text)):
             await access.settle((await access.store.status()).revision)
+            await asyncio.sleep(0)  # Neither of them yields if nothing has changed.
 
 
 async def test_removed_rules_come_back_and_the_log_says_so(access: Access) -> None:
@@ -108,6 +110,23 @@ async def test_with_the_annotation_a_change_stays_and_is_reported(access: Access
     assert "a built-in role lacks permissions and is not updated" in {
         line["event"] for line in logs
     }
+
+
+async def test_an_editor_has_all_of_the_role_deploy(access: Access) -> None:
+    """Otherwise a team's administrator could not grant it."""
+    (role,) = (role for role in BUILT_IN_ROLES if role.metadata.name == "deploy")
+    assert all(access.authorizer.allows(EDITOR, entry) for entry in actions(role.rules or ()))
+
+
+async def test_a_role_of_a_user_with_the_name_deploy_gains_nothing(access: Access) -> None:
+    def as_own(role: ClusterRole) -> ClusterRole:
+        return replace(role, rules=(), metadata=replace(role.metadata, labels={}, annotations={}))
+
+    await access.create(bind("deploy", "ci"))
+    await edit_role(access, "deploy", as_own)
+    await edit_role(access, "system:aggregate-to-view", lambda role: replace(role, rules=()))
+    await wait_until_allowed(access, VIEWER, "get pods")
+    assert not access.authorizer.allows(user("ci"), action("create pods"))
 
 
 async def test_a_deleted_role_is_created_again(access: Access) -> None:

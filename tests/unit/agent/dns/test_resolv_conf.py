@@ -13,7 +13,7 @@ from decube.agent.dns.resolv_conf import (
     name_servers_of,
     read_resolv_conf,
 )
-from decube.containers.types import DnsConfig
+from decube.cri.types import DnsConfig
 from decube.kit.clock import ManualClock
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from decube.agent.node_state.services import ServiceAndEndpointInformers
 from decube.client.destination import Destination
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import ClientConfig
-from decube.containers.types import DnsConfig
+from decube.cri.types import DnsConfig
 from decube.kit.clock import ManualClock
 
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from decube.agent.virtual_addresses.election import HOLD_S, LEASE_S, AddressElection
-from decube.model.virtual_addresses import Claim, ClaimRequest, ClaimResponse
+from decube.agent.virtual_addresses.election import HOLD_S, AddressElection
+from decube.model.virtual_addresses import LEASE_S, Claim, ClaimRequest, ClaimResponse
 
 IP = "10.0.0.9"
 

@@ -51,7 +51,9 @@ def test_the_tunnel_is_that_of_older_agents() -> None:
 
 
 @pytest.mark.parametrize("mode", ["auto", "vxlan"])
-def test_an_older_agent_in_the_subnet_is_routed_directly_and_not_probed(mode: str) -> None:
+def test_a_node_without_a_tunnel_mode_in_the_subnet_is_routed_directly_and_not_probed(
+    mode: str,
+) -> None:
     planned = plan(NEAR._replace(mode=""), mode=mode, near=False)
     assert planned.network.routes == (Route("10.240.2.0/24", gateway="172.30.0.2"),)
     assert not planned.probe_targets

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from decube.agent.pods.allocation import AllocationCheckpointFile
 from decube.agent.runtime.state import PodRuntimeState
-from decube.containers.types import ContainerInstance, Resources
+from decube.cri.types import ContainerInstance, Resources
 from decube.kube.resize import resources_by_container
 
 if TYPE_CHECKING:

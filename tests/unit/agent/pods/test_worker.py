@@ -47,7 +47,9 @@ class Lab:
         node = self.node = MagicMock(clock=SystemClock(), waiting_reasons={}, now_ns=lambda: NOW_NS)
         self.node.devices = AsyncMock(add_health_to_status=MagicMock())
         self.node.devices.prepare_container.return_value = ContainerDevices()
+        self.node.unnamed_volumes = AsyncMock(add_conditions=MagicMock())
         self.node.release_devices = AsyncMock()
+        self.node.fences = AsyncMock(release=MagicMock())
         for name in (
             "runtime",
             "volumes",
@@ -56,6 +58,7 @@ class Lab:
             "references",
             "isolation",
             "apply_network_policies",
+            "provide_docker_resolver",
         ):
             setattr(node, name, AsyncMock())
         node.config, node.addresses.addresses = NodeConfig(self.logs, 2**30, ()), ["127.0.0.1"]

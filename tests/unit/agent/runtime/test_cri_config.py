@@ -24,8 +24,8 @@ from decube.agent.runtime.dns import (
 from decube.agent.runtime.environment import resolve_pod_field_ref, resolve_resource_field_ref
 from decube.agent.runtime.security_context import verify_run_as_non_root
 from decube.agent.volumes.sub_paths import volume_mount_sub_path
-from decube.containers.messages import container_message
-from decube.containers.types import DnsConfig, Mount
+from decube.cri.messages import container_message
+from decube.cri.types import DnsConfig, Mount
 from decube.pb.cri import runtime_pb2 as pb
 
 if TYPE_CHECKING:

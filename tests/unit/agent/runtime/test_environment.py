@@ -10,12 +10,13 @@ import pytest
 from tests.support.network.http_server import responding, send
 
 from decube.agent.references import PodReferencedObjectReader
-from decube.agent.runtime.environment import container_env_vars
+from decube.agent.runtime.environment import container_env_vars, service_env_vars
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.informer import Informer, SharedInformer
 from decube.client.kubernetes.kubeconfig import ClientConfig
 from decube.client.rest import RestClient
 from decube.kit.clock import SystemClock
+from decube.kube.docker.pods import RESTARTS_IN_PLACE
 from decube.kube.kinds import SERVICES
 
 
@@ -36,3 +37,10 @@ async def test_all_keys_come_from_one_version_of_an_object() -> None:
         for version in "01":
             variables = await container_env_vars(pod, {"env": env}, references, {}, pytest.fail)
             assert variables == dict.fromkeys(keys, version)
+
+
+def test_only_a_container_of_a_compose_file_lacks_the_variables_of_the_api() -> None:
+    spec = {"enableServiceLinks": False, "automountServiceAccountToken": False}
+    for marks, count in (({}, 8), ({RESTARTS_IN_PLACE: "true"}, 0)):
+        pod = {"metadata": {"annotations": marks}, "spec": spec}
+        assert len(service_env_vars(pod, None, "10.96.0.1")) == count

@@ -15,7 +15,7 @@ from decube.kit.errors import Internal
 from decube.kit.http.messages import encode_response_head, read_request_head
 
 if TYPE_CHECKING:
-    from decube.containers.client import ContainerRuntime
+    from decube.cri.client import ContainerRuntime
 
 RESPONSES = {
     "/ok?a=b": (200, ""),

@@ -17,9 +17,9 @@ from decube.agent.runtime.resources import (
     oom_score_adj,
     pod_cgroup_resources,
 )
-from decube.containers.cgroups import cgroup_files, render_slice_unit
-from decube.containers.features import RuntimeFeatures
-from decube.containers.types import Resources
+from decube.cri.cgroups import cgroup_files, render_slice_unit
+from decube.cri.features import RuntimeFeatures
+from decube.cri.types import Resources
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -19,7 +19,8 @@ from decube.agent.runtime.plan import (
 )
 from decube.agent.runtime.restart_rules import ROUND_ANNOTATION
 from decube.agent.runtime.state import FAILURES_ANNOTATION, IMAGE_ANNOTATION, PodRuntimeState
-from decube.containers.types import ContainerInstance, Sandbox
+from decube.cri.types import ContainerInstance, Sandbox
+from decube.kube.docker.pods import MAY_COMPLETE
 
 if TYPE_CHECKING:
     from decube.kube.api import Container, ContainerRestartRule, Pod
@@ -32,7 +33,10 @@ SIDECAR: Container = {"name": "side", "restartPolicy": "Always"}
 
 def pod(*mains: str, policy: str = "Always", inits: tuple[Container, ...] = ()) -> Pod:
     containers: list[Container] = [{"name": name} for name in mains]
-    return {"spec": {"restartPolicy": policy, "containers": containers, "initContainers": [*inits]}}
+    return {
+        "metadata": {},
+        "spec": {"restartPolicy": policy, "containers": containers, "initContainers": [*inits]},
+    }
 
 
 def sandbox(attempt: int = 0, *, is_ready: bool = True) -> Sandbox:
@@ -288,3 +292,19 @@ def test_a_pod_has_succeeded_before_its_sidecars_stop() -> None:
     ):
         state = PodRuntimeState([sandbox()], [instance("side"), main])
         assert has_pod_succeeded(target, state) == has_succeeded
+
+
+def test_a_pod_that_may_complete_does_so_only_by_itself() -> None:
+    """A server also exits with 0 when a shutdown stops it, and must come back."""
+    task: Pod = {**pod("main"), "metadata": {"annotations": {MAY_COMPLETE: "true"}}}
+    ended = instance("main", "exited")
+    assert has_pod_succeeded(task, PodRuntimeState([sandbox()], [ended]))
+    assert actions(task, ended) == []
+    for state in (
+        PodRuntimeState([sandbox()], [instance("main", "exited", 1)]),
+        PodRuntimeState([sandbox()], [ended], interrupted_ids=frozenset({ended.id})),
+        PodRuntimeState([sandbox(is_ready=False)], [ended]),
+        PodRuntimeState([sandbox(is_ready=False), sandbox(1)], [ended]),
+    ):
+        assert not is_pod_finished(task, state)
+        assert plan_pod_sync(task, state, lambda _: HEALTHY, NOW_NS).actions

@@ -12,13 +12,13 @@ from tests.unit.agent.runtime.test_plan import instance
 
 from decube.agent.runtime.prober import Prober
 from decube.agent.runtime.state import PodRuntimeState
-from decube.containers.types import ContainerInstance
+from decube.cri.types import ContainerInstance
 from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.errors import Internal
 
 if TYPE_CHECKING:
     from decube.agent.events import NodeEventRecorder
-    from decube.containers.client import ContainerRuntime
+    from decube.cri.client import ContainerRuntime
     from decube.kube.api import Container, Pod, Probe
 
 
@@ -87,12 +87,13 @@ async def test_a_container_that_failed_its_probe_is_not_probed_while_it_stops(fi
 
 
 async def probe_new_container(
-    field: str, probe: Probe, runtime: Mock
+    field: str, probe: Probe, runtime: Mock, labels: dict[str, str] | None = None
 ) -> tuple[Prober, ManualClock]:
     clock = ManualClock()
     prober = Prober(runtime, Mock(), Mock(), clock)
     container = {"name": "a", field: probe | {"exec": {"command": ["check"]}}}
-    pod = cast("Pod", {"metadata": {"uid": "uid"}, "spec": {"containers": [container]}})
+    metadata = {"uid": "uid", "labels": labels or {}}
+    pod = cast("Pod", {"metadata": metadata, "spec": {"containers": [container]}})
     state = PodRuntimeState([], [instance("a", started_ns=int(clock.unix_s()) * 10**9)])
     prober.sync_probes_of_pod(pod, state, "127.0.0.1")
     for _ in range(3):
@@ -126,6 +127,20 @@ async def test_the_first_readiness_probe_of_a_new_container_is_repeated_soon() -
             assert runtime.exec_sync.await_count == 2
 
 
+@pytest.mark.parametrize(("failures", "ready_s"), [(2, 0.4), (15, 10)])
+async def test_a_compose_service_is_probed_often_until_it_is_ready(
+    failures: int, ready_s: float
+) -> None:
+    """Its outage during an update lasted up to a period longer than its start."""
+    runtime = Mock(exec_sync=AsyncMock(side_effect=[(1, b"")] * failures + [(0, b"")] * 9))
+    labels = {"decube.io/service": "db"}
+    prober, clock = await probe_new_container("readinessProbe", {}, runtime, labels)
+    with closing(prober):
+        for duration_s in (ready_s, 8):
+            await clock.advance(duration_s)
+            assert runtime.exec_sync.await_count == failures + 1
+
+
 @pytest.mark.parametrize("was_ready", [False, True])
 async def test_a_stop_does_not_make_a_container_ready(*, was_ready: bool) -> None:
     """A pod that was deleted during its `postStart` hook was ready until it had stopped."""
@@ -138,3 +153,30 @@ async def test_a_stop_does_not_make_a_container_ready(*, was_ready: bool) -> Non
     state = PodRuntimeState([], [instance("a")])
     _, ready = prober.sync_probes_of_pod(pod, state, "127.0.0.1", is_stopping=True)
     assert bool(ready) is was_ready
+
+
+async def test_a_probe_that_fails_across_the_pause_of_a_backup_is_repeated_after_it() -> None:
+    is_ready, events = asyncio.Event(), Mock()
+    prober = Prober(Mock(), events, lambda _: is_ready.set(), SystemClock())
+    requests: asyncio.Queue[asyncio.StreamWriter] = asyncio.Queue()
+
+    async def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        requests.put_nowait(writer)
+
+    async with await asyncio.start_server(accept, "127.0.0.1") as server, asyncio.timeout(30):
+        probe: Probe = {"httpGet": {"port": server.sockets[0].getsockname()[1]}}
+        container: Container = {"name": "a", "readinessProbe": probe | {"timeoutSeconds": 30}}
+        pod: Pod = {
+            "metadata": {"uid": "u", "namespace": "shop"},
+            "spec": {"containers": [container]},
+        }
+        with closing(prober):
+            prober.sync_probes_of_pod(pod, PodRuntimeState([], [instance("a")]), "127.0.0.1")
+            with closing(await requests.get()) as first:
+                async with prober.pauses.pausing("shop"):
+                    first.write(b"HTTP/1.1 500 Late\r\ncontent-length: 0\r\n\r\n")
+            with closing(await requests.get()) as second:
+                second.write(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
+                await is_ready.wait()
+    events.record_pod_event.assert_not_called()

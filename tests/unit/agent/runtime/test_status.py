@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Literal
 from decube.agent.runtime.reported_state import restore_containers_from_api_status
 from decube.agent.runtime.state import PodRuntimeState, WaitingReason
 from decube.agent.runtime.status import PodStatusInputs, generate_pod_status
-from decube.containers.types import ContainerInstance, ContainerUser
+from decube.cri.types import ContainerInstance, ContainerUser
 from decube.kube.conditions import find_condition
 
 if TYPE_CHECKING:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import copy
 from typing import Any
+lazy from collections.abc import AsyncIterator
 
 from tests.support.waiting import wait_until_asleep
 
@@ -23,10 +24,12 @@ class Api(KubernetesClient):
         self.objects: dict[str, Any] = {NETWORKS_PATH: DEFAULT_NETWORKS.to_fields()}
         self.writes: list[str] = []
 
+    async def pages(self, *_: object) -> AsyncIterator[dict[str, Any]]:  # type: ignore[override]
+        """List nothing."""
+        yield {"items": [], "metadata": {}}
+
     async def call(self, method: str, path: str, body: Any = None, **_: str) -> Any:  # noqa: ANN401
         """Serve a request."""
-        if "/nodes?" in path:
-            return {"items": [], "metadata": {}}
         if method == "GET":
             return copy.deepcopy(self.objects[path])
         self.writes.append(f"{method} {path.rpartition('/')[2]}")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from typing import Any
+lazy from collections.abc import AsyncIterator
 
 import pytest
 
@@ -20,6 +21,10 @@ class RestartingApi(KubernetesClient):
         self.reason = reason
         self.is_down = True
         self.created: asyncio.Queue[str] = asyncio.Queue()
+
+    async def pages(self, path: str, *_: object) -> AsyncIterator[Any]:  # type: ignore[override]
+        """Serve a list."""
+        yield await self.call("GET", path)
 
     async def call(self, method: str, path: str, body: Any = None, **_: str) -> Any:  # noqa: ANN401
         """Serve a request."""

@@ -94,3 +94,19 @@ async def test_a_slow_follower_gets_each_rotated_file(tmp_path: Path) -> None:
     options = parse_log_options("follow=true", datetime(2026, 1, 1, tzinfo=UTC))
     await _send_log_file(log, options, partial(asyncio.sleep, 0, result=False), client)
     assert output == b"1\n2\n3\n4\n"
+
+
+async def test_a_tail_has_no_lines_that_are_written_meanwhile(tmp_path: Path) -> None:
+    """`--tail=1` returned two lines."""
+    log, output = tmp_path / "0.log", bytearray()
+    log.write_bytes(b"\n".join([*LINES[:1] * 2, b""]))
+
+    async def send(data: bytes) -> None:
+        if not output:
+            log.write_bytes(log.read_bytes() + LINES[2] + b"\n")
+        output.extend(data)
+
+    client = SimpleNamespace(send_response_bytes=send, is_closed=False)
+    options = parse_log_options("tailLines=1", NOW)
+    await _send_log_file(log, options, partial(asyncio.sleep, 0, result=True), client)
+    assert output == b"one\n"

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from decube.agent.volumes.local import LocalVolumeDirectoryStore, compute_desired_directory_state
+from decube.agent.volumes.directories import LocalVolumeDirectoryStore
+from decube.agent.volumes.local import compute_desired_directory_state
 from decube.kube.local_volumes import (
     DELETED_CLAIM,
     OnDiskVolumeRecord,

@@ -23,10 +23,11 @@ from decube.agent.references import PodReferencedObjectReader
 from decube.agent.volumes.devices import block_device_of_local_volume
 from decube.agent.volumes.manager import ContainerMountContext, VolumeManager, _nfs_export_of_claim
 from decube.agent.volumes.termination_messages import termination_message_from_file
-from decube.containers.features import RuntimeFeatures
+from decube.cri.features import RuntimeFeatures
 from decube.kit.clock import ManualClock
 from decube.kit.errors import DecubeError, NotFound
 from decube.kit.tasks import cancel_and_wait
+from decube.kube.unnamed_volumes.protocol import DEVICES
 from decube.pb.csi.csi_pb2 import NodeGetInfoResponse
 
 if TYPE_CHECKING:
@@ -445,3 +446,24 @@ async def test_an_ephemeral_container_can_mount_unused_volumes(node: Node) -> No
     _, tools, *_ = await node.volumes.prepare_container_mounts(pod, debugger, context)
     assert node.calls() == "Stage Publish"
     assert await asyncio.to_thread(Path(tools.source, "key").read_text) == "value"
+
+
+@pytest.mark.parametrize(
+    ("stated", "is_read_only", "granted"),
+    [("rwm", False, "rwm"), ("r", False, "r"), ("rwm", True, "rm")],
+)
+async def test_a_read_only_device_cannot_be_written(
+    tmp_path: Path, stated: str, granted: str, *, is_read_only: bool
+) -> None:
+    """The annotation took precedence over `readOnly`."""
+    volumes, pod = Node(tmp_path).volumes, pod_with()
+    pod["metadata"]["annotations"] = {DEVICES: json.dumps({"/dev/other": stated})}
+    pod["spec"]["volumes"] = [{"name": "v0", "hostPath": {"path": "/dev/zero"}}]
+    (container,) = pod["spec"]["containers"]
+    container["volumeMounts"] = [
+        {"name": "v0", "mountPath": "/dev/other", "readOnly": is_read_only}
+    ]
+    await volumes.set_up(pod)
+    context = ContainerMountContext({}, RuntimeFeatures(), (), 0)
+    device, *_ = await volumes.prepare_container_mounts(pod, container, context)
+    assert (device.is_device, device.device_permissions) == (True, granted)

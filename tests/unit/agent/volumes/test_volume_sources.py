@@ -23,7 +23,7 @@ from decube.agent.volumes.sources import (
     verify_node_affinity,
     verify_volume_mode,
 )
-from decube.containers.features import RuntimeFeatures
+from decube.cri.features import RuntimeFeatures
 from decube.kube.local_volumes import LOCAL_PROVISIONER, PROVISIONED_BY
 
 if TYPE_CHECKING:

@@ -8,8 +8,8 @@ from tests.support.orchestrator.devices import new_slice
 
 from decube.access.users import User
 from decube.apiserver.auth.node_authorizer import NodeAuthorizer
-from decube.apiserver.handlers.images import _IMAGES
 from decube.apiserver.http.request_info import ResourceRequest
+from decube.images.rest import _IMAGES
 from decube.kube.kinds import (
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
@@ -114,12 +114,12 @@ async def test_only_the_spec_of_a_pod_that_is_no_mirror_grants_an_image() -> Non
         await running.create(NODES, {"metadata": {"name": "a", "namespace": ""}})
         mirrored, noted, used = digests = [f"sha256:{digit * 64}" for digit in "123"]
         prefix = "decube.internal/default/web@"
-        for name, digest, annotations in (
+        for name, digest, notes in (
             ("mirror", mirrored, {MIRROR_ANNOTATION: "hash"}),
             ("web", used, {"note": prefix + noted}),
         ):
             spec = {"nodeName": "a", "containers": [{"name": "main", "image": prefix + digest}]}
-            metadata = {"name": name, "annotations": annotations}
+            metadata = {"name": name, "annotations": notes}
             await running.create(PODS, {"metadata": metadata, "spec": spec})
         access = NodeAuthorizer(running.caches)
 

@@ -72,7 +72,14 @@ def restarted_after_a_long_run() -> list[Stored]:
     return objects
 
 
+def name_of_a_finished_migration() -> list[Stored]:
+    name = service("migrate", clusterIP="None")
+    name[1]["metadata"]["labels"] = {"decube.io/application": "shop"}
+    return [name]
+
+
 CASES: dict[str, list[Stored]] = {
+    "the name of a finished migration": name_of_a_finished_migration(),
     "an alias of another cluster's Service": [alias("db.shop.svc.clusterset.local")],
     "an alias of an external host": [alias("db.eu.svc.example.com")],
     "a port that is closed on purpose": closed_metrics_port(),

@@ -100,6 +100,7 @@ def client(*policies: Stored, port: int = 5432) -> list[Stored]:
 def ingress(**spec: object) -> list[Stored]:
     spec |= {"defaultBackend": {"service": {"name": "web", "port": {"number": 80}}}}
     tls = stored(kinds.SECRETS, "tls", data={"tls.crt": "", "tls.key": ""})
+    spec.setdefault("ingressClassName", "nginx")
     others = [tls, stored(kinds.INGRESS_CLASSES, "nginx"), service(), *app(HTTP)]
     return [stored(kinds.INGRESSES, "web", spec=spec), *others]
 
@@ -413,12 +414,24 @@ async def test_a_kind_without_a_rule_is_not_checked() -> None:
     assert (await why(app())).checked
 
 
-async def test_a_crash_loop_is_found_in_the_moment_in_which_its_pod_is_ready() -> None:
+@pytest.mark.parametrize(
+    ("started", "is_looping"),
+    [(JUST_NOW, True), ("2026-01-01T12:29:30Z", True), ("2026-01-01T12:29:00Z", False)],
+)
+async def test_a_crash_loop_is_found_until_a_run_outlasts_the_last_one(
+    started: str, *, is_looping: bool
+) -> None:
+    """It left the list of problems whenever its pod was ready."""
     objects = app()
     container = crashed()["containerStatuses"][0]
-    container |= {"restartCount": 3, "state": {"running": {"startedAt": JUST_NOW}}}
+    container |= {"restartCount": 3, "state": {"running": {"startedAt": started}}}
+    last_run = {"startedAt": "2026-01-01T12:27:00Z", "finishedAt": "2026-01-01T12:27:40Z"}
+    container["lastState"]["terminated"] |= last_run
     objects[2][1]["status"]["containerStatuses"] = [container]
-    assert "exits with code 1" in root_of(await why(objects))
+    assert ("exits with code 1" in root_of(await why(objects))) is is_looping
+    async with evaluator_of(objects) as evaluator:
+        problems = await evaluator.list_problems(lambda *_: True)
+    assert [problem.severity for problem in problems] == ["error"] * is_looping
 
 
 @pytest.mark.parametrize(

@@ -19,6 +19,11 @@ from tests.support.orchestrator.diagnosis import (
 
 from decube.kube import kinds
 from decube.kube.kinds import ResourceKind
+from decube.kube.local_volumes import (
+    VolumeDirectoryState,
+    local_volume_path_and_affinity,
+    new_local_volume_metadata,
+)
 from decube.kube.metadata import key_of
 from decube.kube.nodes import pressure_conditions
 
@@ -95,6 +100,26 @@ async def test_a_pod_without_room_names_the_lost_node_that_could_take_it() -> No
     assert (await next_step(may_read_nodes=False)).startswith("lower its requests")
     pending["spec"]["containers"] = [{"name": "main", "resources": {"requests": {"cpu": "3"}}}]
     assert (await next_step()).startswith("lower its requests")
+
+
+async def test_a_pod_whose_volume_is_on_a_drained_node_blames_no_lost_node() -> None:
+    message = "1 node(s) had untolerated taint(s), 1 node(s) were unschedulable"
+    kind, pending = pod("a", phase="Pending", **condition("PodScheduled", "False", message))
+    del pending["spec"]["nodeName"]
+    pending["spec"]["volumes"] = [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]
+    metadata = new_local_volume_metadata("two", "pv", VolumeDirectoryState.PRESENT)
+    modes = {"accessModes": ["ReadWriteOnce"], "volumeMode": "Filesystem"}
+    claim = {"volumeName": "pv", "resources": {"requests": {"storage": "1Gi"}}, **modes}
+    spec = {**local_volume_path_and_affinity("two", "pv"), "capacity": {"storage": "1Gi"}, **modes}
+    spec["persistentVolumeReclaimPolicy"] = "Delete"
+    objects = [
+        (kind, pending),
+        node(condition("Ready", "Unknown")),
+        stored(kinds.NODES, "two", spec={"unschedulable": True}, status=condition("Ready", "True")),
+        stored(kinds.PERSISTENT_VOLUME_CLAIMS, "data", spec=claim),
+        stored(kinds.PERSISTENT_VOLUMES, "pv", metadata=metadata, spec=spec),
+    ]
+    await check(objects, message, "its volume is on the drained node two")
 
 
 async def test_nodes_that_are_down_or_under_pressure() -> None:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
+from contextlib import ExitStack, suppress
 
 import pytest
 from tests.support.orchestrator.api_servers import OwnApi, Request
@@ -23,7 +25,7 @@ def test_requests_above_a_limit_are_rejected_until_others_end() -> None:
     with limit.hold_in_flight_slot("a"):
         with limit.hold_in_flight_slot("a"):
             with (
-                pytest.raises(StatusError, match='"a" runs 2 lists') as rejected,
+                pytest.raises(StatusError, match="a runs 2 lists") as rejected,
                 limit.hold_in_flight_slot("a"),
             ):
                 pass
@@ -38,6 +40,19 @@ def test_requests_above_a_limit_are_rejected_until_others_end() -> None:
                 pass
         with limit.hold_in_flight_slot("a"):
             pass
+
+
+def test_greedy_tenants_leave_room_for_another() -> None:
+    """Two users could take all 200 lists."""
+    limit = InFlightLimiter("lists", running_max=200, per_user_max=100)
+    with ExitStack() as stack:
+        held = Counter[str]()
+        for tenant in "abcd":
+            with suppress(StatusError):
+                while True:
+                    stack.enter_context(limit.hold_in_flight_slot(tenant))
+                    held[tenant] += 1
+    assert held == {"a": 100, "b": 50, "c": 25, "d": 13}
 
 
 async def test_lists_and_watches_above_their_limits_are_rejected() -> None:

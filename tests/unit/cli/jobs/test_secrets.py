@@ -30,6 +30,11 @@ def test_an_exact_value_keeps_its_line_break(*, is_file: bool) -> None:
     assert secret_value_of(b"horse\n", is_file=is_file, is_exact=True) == "horse\n"
 
 
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-32"])
+def test_a_file_of_powershell_is_decoded(encoding: str) -> None:
+    assert secret_value_of("hörse".encode(encoding), is_file=True) == "hörse"
+
+
 def test_a_binary_file_is_rejected_with_a_hint() -> None:
     with pytest.raises(Invalid, match="not UTF-8") as rejected:
         secret_value_of(b"\x30\x82\xff", is_file=True)

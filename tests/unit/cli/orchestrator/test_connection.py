@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.network.http_server import responding, send
 
+from decube.cli.kubernetes.options import Cluster, Session
 from decube.cli.main import run
 from decube.cli.options import TIMEOUT_DEFAULT
-from decube.cli.orchestrator.options import Cluster, Session
 from decube.client.kubernetes.kubeconfig_file import kubeconfig_of
 from decube.kit.errors import Unavailable
 

@@ -42,10 +42,9 @@ def run_in_new_process(directory: Path, *arguments: str) -> tuple[list[str], str
 )
 def test_a_service_starts_without_the_parser(command: tuple[str, ...], tmp_path: Path) -> None:
     """Each ends at its first file."""
-    result, messages = run_in_new_process(tmp_path, *command, "--cacert", "")
+    result, messages = run_in_new_process(tmp_path, *command)
     assert result == ["2", "False"], messages
     assert "absent.yaml" in messages
-    assert messages.count("--cacert is empty") == 1
 
 
 @pytest.mark.parametrize(
@@ -53,7 +52,7 @@ def test_a_service_starts_without_the_parser(command: tuple[str, ...], tmp_path:
     [
         (("agent", "--help"), "0", "Usage: decube agent"),
         (("agent", "--bogus"), "2", "unknown option"),
-        (("agent", "--max-pods", "0", "--cacert", ""), "2", "--cacert is empty"),
+        (("agent", "--cacert", ""), "2", "--cacert: it is empty"),
         (("agent", "-o", "json", "import", "absent.tar"), "2", "absent.tar"),
     ],
 )

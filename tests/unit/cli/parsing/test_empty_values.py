@@ -55,8 +55,10 @@ ACCEPTED = {
 NOT_IN_ALL_NAMESPACES = {
     "access grant --namespace",
     "access revoke --namespace",
-    "alerts receivers add --namespace",
-    "alerts silences add --namespace",
+    *(f"alerts {command} --namespace" for command in ("list", "test")),
+    *(f"alerts receivers {command} --namespace" for command in ("add", "list", "remove")),
+    *(f"alerts silences {command} --namespace" for command in ("add", "list", "remove")),
+    "kubeconfig --namespace",
     "export --namespace",
     "migrate kubernetes --namespace",
     "migrate start --namespace",

@@ -64,6 +64,8 @@ def test_a_directory_can_be_called_tilde(tmp_path: Path, monkeypatch: pytest.Mon
     [
         (("delete", "-f", "a", "-f", ""), "--file"),
         (("apply", "--file="), "--file"),
+        (("status", "--address", ""), "--address"),
+        (("up", "--data-dir", ""), "--data-dir"),
         (("delete", "pod", "a", "--kubeconfig", ""), "--kubeconfig"),
         (("--address", "", "jobs", "delete", "a"), "--address"),
         (("kv", "del", "a", "--endpoints="), "--endpoints"),

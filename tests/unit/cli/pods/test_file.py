@@ -76,22 +76,21 @@ def test_an_ambiguous_file_is_rejected_with_the_cause(
         (PodFields(label=("app-",)), None, r'labels.app "é" in the file does not match --label'),
     ],
 )
-def test_an_option_that_contradicts_the_file_is_reported(
+def test_an_option_that_contradicts_the_file_is_rejected(
     fields: PodFields, scope: NamespaceOption | None, message: str
 ) -> None:
     """`-n staging` created a pod in staging, without a word about `namespace: prod`."""
-    merged, (conflict,) = merge_options_into_pod(POD, fields, scope)
-    assert merged != POD
-    assert message in str(conflict)
+    with pytest.raises(Invalid, match=message):
+        merge_options_into_pod(POD, fields, scope)
 
 
 def test_an_option_adds_to_a_file_and_can_repeat_it() -> None:
     merged = merge_options_into_pod(
         POD, PodFields(label=("tier=x",)), NamespaceOption(namespace="prod")
     )
-    assert merged == ({**POD, "labels": {"app": "é", "tier": "x"}}, [])
+    assert merged == {**POD, "labels": {"app": "é", "tier": "x"}}
     merged = merge_options_into_pod({"name": "a"}, PodFields(), NamespaceOption(namespace="b"))
-    assert merged == ({"name": "a", "namespace": "b"}, [])
+    assert merged == {"name": "a", "namespace": "b"}
 
 
 def test_a_key_without_a_value_has_no_labels(tmp_path: Path) -> None:

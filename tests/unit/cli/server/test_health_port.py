@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 def test_a_ca_selects_tls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("decube.daemon.data_directory.SYSTEM_DIRECTORY", tmp_path)
+    monkeypatch.setattr("decube.config.data_path.SYSTEM_DIRECTORY", tmp_path)
     monkeypatch.delenv("DECUBE_NODE_DATA_DIR", raising=False)
     monkeypatch.delenv("DECUBE_ADDRESS", raising=False)
     ca = TestCa(tmp_path)

@@ -67,15 +67,7 @@ def test_an_empty_value_is_read_where_it_has_a_meaning() -> None:
         None, (("--lost-secret", ""),)
     )
     assert parse_simple_options(["--endpoints="]) is None
-
-
-def test_empty_paths_override_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A server that a9347073 started so must find its data in the default directory."""
-    monkeypatch.setenv("DECUBE_CONFIG", "/absent.yaml")
-    startup = parse_simple_options(["--config=", "--data-dir", ""])
-    assert startup is not None
-    assert startup.load({"DECUBE_NODE_DATA_DIR": "/other"}).settings.node.data_dir == ""
-    assert startup.empty_options == ("--config", "--data-dir")
+    assert parse_simple_options(["--data-dir", ""]) is None
 
 
 def test_the_fast_reader_knows_all_options_of_the_parser() -> None:

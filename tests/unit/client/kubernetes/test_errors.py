@@ -1,7 +1,10 @@
 """Errors of the Kubernetes API get hints that fit their cause."""
 
+import pytest
+
+from decube.client.kubernetes import errors
 from decube.client.kubernetes.errors import error_from_status
-from decube.kit.errors import DecubeError, Unavailable
+from decube.kit.errors import DecubeError, Denied, Invalid, Unavailable
 
 
 def error_with_cause(cause: str) -> DecubeError:
@@ -26,3 +29,28 @@ def test_a_simulated_node_is_not_worth_another_try() -> None:
     error = error_with_cause("SimulatedNode")
     assert isinstance(error, Unavailable)
     assert "real node" in str(error.details["hint"])
+
+
+@pytest.mark.parametrize(
+    ("reason", "message", "kind"),
+    [
+        ("Forbidden", 'User "a" cannot create resource "pods"', errors.NotAuthorized),
+        ("Forbidden", 'shop/web: serviceaccount "web" not found', errors.MissingAccount),
+        ("Forbidden", 'pod rejected: RuntimeClass "kata" not found', errors.MissingDependency),
+        ("Forbidden", "status unknown for quota: team", errors.QuotaPending),
+        ("Forbidden", "exceeded quota: team", Denied),
+        ("Invalid", 'Pod "web" is invalid: spec: Required value', errors.ObjectInvalid),
+        ("BadRequest", "the webhook says: image not found", Invalid),
+        ("InternalError", "failed to create typed patch object (a): b", errors.ObjectMistyped),
+        ("InternalError", 'failed calling webhook "a": timeout', errors.WebhookFailed),
+        (
+            "InternalError",
+            'failed calling webhook "a": service "b" not found',
+            errors.WebhookMissing,
+        ),
+    ],
+)
+def test_what_kubernetes_says_only_in_text_gets_a_type(
+    reason: str, message: str, kind: type
+) -> None:
+    assert type(error_from_status({"reason": reason, "message": message})) is kind

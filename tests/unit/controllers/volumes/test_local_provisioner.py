@@ -52,8 +52,7 @@ def test_a_claim_waits_for_its_class() -> None:
 @pytest.mark.parametrize(
     "spec",
     [
-        {"dataSourceRef": {"kind": "PersistentVolumeClaim", "name": "original"}},
-        {"dataSource": {"kind": "PersistentVolumeClaim", "name": "original"}},
+        {"dataSourceRef": {"apiGroup": "example.com", "kind": "Archive", "name": "original"}},
         {"selector": {"matchLabels": {"disk": "old"}}},
         {"volumeMode": "Block"},
         {"volumeAttributesClassName": "fast"},
@@ -66,6 +65,10 @@ def test_a_claim_that_needs_more_than_an_empty_directory_says_so(spec: Json) -> 
     (event,) = found.events
     assert (found.steps, event.reason) == ([], "ProvisioningFailed")
     assert next(iter(spec)) in event.message
+
+
+def test_a_clone_gets_no_empty_directory() -> None:
+    assert not plan({"dataSource": {"kind": "PersistentVolumeClaim", "name": "original"}}).steps
 
 
 def test_a_class_that_selects_no_node_says_so() -> None:

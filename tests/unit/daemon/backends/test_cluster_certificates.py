@@ -63,7 +63,7 @@ def trusts(one: TlsFiles | None, other: TlsFiles | None) -> bool:
     for authority in read_certificates(one.ca_file.read_bytes()):
         try:
             certificate.verify_directly_issued_by(authority)
-        except (ValueError, InvalidSignature):
+        except ValueError, InvalidSignature:
             continue
         return True
     return False

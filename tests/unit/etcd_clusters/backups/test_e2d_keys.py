@@ -10,6 +10,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+from decube.archives import secret_keys
 from decube.etcd_clusters.backups import e2d
 from decube.kit.errors import Invalid
 
@@ -41,5 +42,5 @@ def test_another_file_is_rejected_without_showing_its_content(content: bytes) ->
 def test_the_derived_key_is_written_as_age_does(seed: int) -> None:
     """`age` reads it as well, so a backup can be restored without DeCube."""
     secret = hashlib.sha256(b"%d" % seed).digest()
-    text = e2d._encode_bech32("age-secret-key-", secret).upper()
+    text = secret_keys._encode_bech32("age-secret-key-", secret).upper()
     assert str(pyrage.x25519.Identity.from_str(text)) == text

@@ -47,7 +47,7 @@ from pathlib import Path
 from decube.etcd_clusters.backups.locations import open_backups
 from decube.etcd_clusters.backups.settings import BackupSettings
 open_backups(BackupSettings(), Path("/nowhere"), None)
-print(*sorted({"grpc", "obstore", "pyrage", "cryptography", "backports.zstd"} & {*sys.modules}))
+print(*sorted({"grpc", "obstore", "pyrage", "cryptography"} & {*sys.modules}))
 """
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout.split() == []

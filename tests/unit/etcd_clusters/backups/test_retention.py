@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 
+from msgspec.structs import replace
+
 from decube.etcd_clusters.backups.manifest import Backup
 from decube.etcd_clusters.backups.retention import expired, revision_bump
+from decube.kit.retention import Periods
 
 NOW = datetime(2026, 1, 31, 12, tzinfo=UTC)
 HOUR_S = 3600.0
@@ -36,6 +39,18 @@ def test_backups_expire_by_count_and_by_age() -> None:
     assert ids(backups, 5) == []
     assert ids(backups, 3) == ["a4", "a5"]
     assert ids(backups, 4, age_h=2.5) == ["a3", "a4", "a5"]
+
+
+def test_a_manual_backup_neither_expires_nor_counts() -> None:
+    """In a busy cluster, it was gone after ten minutes."""
+    backups = [replace(backup(hours), manual=hours in (1, 4)) for hours in range(1, 6)]
+    assert ids(backups, 1, age_h=0.5) == ["a3", "a5"]
+
+
+def test_the_last_backup_of_a_day_stays() -> None:
+    backups = [backup(hours) for hours in (1, 2, 25, 26, 49)]
+    old = expired(backups, NOW, count=1, periods=Periods(daily=2))
+    assert [found.id for found in old] == ["a2", "a26", "a49"]
 
 
 def test_the_newest_stays_at_any_age() -> None:

@@ -61,5 +61,5 @@ def is_running(pid: int) -> bool:
     """Return whether a process exists and is not a zombie, which nothing may reap here."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False

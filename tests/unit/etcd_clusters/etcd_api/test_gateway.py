@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
 import threading
 from typing import TYPE_CHECKING
 
 import msgspec
 from tests.support.network.http_server import responding, send
 
+from decube.etcd_clusters.etcd_api import gateway
 from decube.etcd_clusters.etcd_api.client import first_response
 from decube.etcd_clusters.etcd_api.gateway import Gateway, GatewayTarget, error_from_http
 
@@ -48,3 +50,17 @@ async def test_a_call_that_a_learner_rejects_goes_to_the_next_member() -> None:
         return url
 
     assert await first_response(["learner", "voter"], call) == "voter"
+
+
+def test_failures_that_the_manager_acts_on_have_types() -> None:
+    def said(message: str) -> type:
+        return type(
+            error_from_http("a", 503, msgspec.json.encode({"code": 14, "message": message}))
+        )
+
+    assert said("etcdserver: unhealthy cluster") is gateway.ClusterUnhealthy
+    assert said("etcdserver: request timed out") is gateway.MemberTimeout
+    assert type(gateway.unreachable("a", TimeoutError())) is gateway.MemberTimeout
+    assert type(gateway.unreachable("a", ssl.SSLError())) is gateway.TlsFailure
+    untrusted = gateway.unreachable("a", ssl.SSLCertVerificationError())
+    assert type(untrusted) is gateway.UntrustedCertificate

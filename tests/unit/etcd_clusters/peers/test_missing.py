@@ -22,7 +22,7 @@ CASES = {
     "unresolved names are not translated": (["a:1", "b:1"], {C: [], D: []}, ["a:1", "b:1"]),
     "a listed machine is not behind NAT": ([A, PUBLIC[0]], {A: []}, [PUBLIC[0]]),
     "nor is one with a public address": (PUBLIC[:2], {PUBLIC[3]: []}, PUBLIC[:2]),
-    "an older release may be listed under any address": ([A, B], {C: None, D: None}, []),
+    "a machine without metadata may be listed under any address": ([A, B], {C: None, D: None}, []),
     "but not twice": ([A, B], {A: None}, [B]),
 }
 

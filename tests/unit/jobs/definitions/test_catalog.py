@@ -1,6 +1,6 @@
 """The search for the jobs that a changed definition affects."""
 
-from pathlib import Path
+lazy from pathlib import Path
 
 from tests.support.access.keyring import keyring_of
 from tests.support.jobs.workflows import step, workflow

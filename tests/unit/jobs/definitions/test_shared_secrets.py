@@ -1,8 +1,7 @@
-"""Shared secrets in the store, and what keeps older releases from jobs that need more."""
+"""Shared secrets in the store, and the executors that jobs with secret files need."""
 
 from __future__ import annotations
 
-import dataclasses
 from typing import TYPE_CHECKING
 
 import pytest
@@ -14,16 +13,16 @@ from decube.config.parsers import read_vault_pattern
 from decube.jobs.definitions.catalog import JobCatalog
 from decube.jobs.definitions.secret_sources.shared import SHARED_SECRETS, SharedSecretService
 from decube.jobs.definitions.secrets import SecretCipher, SecretService
-from decube.jobs.definitions.service import JOBS, DefinitionService
+from decube.jobs.definitions.service import DefinitionService
 from decube.jobs.key_rotation import KeyRotation
 from decube.jobs.runs.service import RunService
-from decube.jobs.runs.storage import RUNS, RunStorage
+from decube.jobs.runs.storage import RunStorage
 from decube.jobs.runs.types import RunRequest
 from decube.jobs.types import EnvVars, JobSpec, SecretName
 from decube.keyring.values import list_encrypted_values
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Corrupt, Denied
-from decube.objects.codec import Codec, UnreadableRows
+from decube.objects.codec import UnreadableRows
 from decube.store.types import Put, RangeRequest, Txn
 
 if TYPE_CHECKING:
@@ -75,7 +74,7 @@ async def test_a_value_cannot_be_copied_to_another_name(
         await shared.value("bank/db")
 
 
-async def test_older_servers_and_executors_cannot_run_a_job_with_a_secret_file(
+async def test_a_job_with_a_secret_file_needs_an_executor_with_that_feature(
     store: Store, secrets: SecretService
 ) -> None:
     jobs = DefinitionService(store, unreadable := UnreadableRows())
@@ -85,10 +84,6 @@ async def test_older_servers_and_executors_cannot_run_a_job_with_a_secret_file(
     )
     run = await runs.queue(OWNER, RunRequest(job="dump"))
     assert run.spec.features == ("secret-files",)
-    for kind in (JOBS, RUNS):
-        (row,) = (await store.range(RangeRequest(range=kind.scope()))).kvs
-        released = dataclasses.replace(kind, namespace_of=None, needs_newer_release=None)
-        assert Codec(released, unreadable).decode_or_report(row) is None
 
 
 async def test_nothing_publishes_a_reference_without_a_user(store: Store) -> None:

@@ -23,6 +23,10 @@ if TYPE_CHECKING:
 UNUSED = cast("Any", None)
 
 
+async def trust(_namespace: str) -> None:
+    """No name is reused here."""
+
+
 @asynccontextmanager
 async def responding(
     response: bytes, directory: Path
@@ -46,7 +50,7 @@ async def responding(
             token_file=str(directory / "token"),
             namespace_paths=("kv/{namespace}",),
         )
-        sources = SecretSources(UNUSED, UNUSED, vault.VaultClient(settings), SystemClock())
+        sources = SecretSources(UNUSED, UNUSED, vault.VaultClient(settings), trust, SystemClock())
         yield SecretReader(sources), requests
 
 

@@ -24,8 +24,3 @@ async def test_the_deadlines_lie_between_the_ttl_and_the_lease(ttl_s: int) -> No
     timing = LeaseTiming.of(Session("id", lease_s, ttl_seconds=ttl_s))
     assert timing.heartbeat_s + ttl_s + timing.retry_s < timing.stop_s < timing.kill_s < lease_s
     assert lease_s <= ttl_s + 20
-
-
-def test_jobs_outlast_20_seconds_with_a_released_server() -> None:
-    timing = LeaseTiming.of(Session("id", 30))
-    assert timing.heartbeat_s + 20 < timing.stop_s < timing.kill_s < 30

@@ -33,8 +33,8 @@ async def test_notifications_follow_the_settings() -> None:
             "mail_password": "hidden",
             "mail_sender": "decube@example.com",
         }
-        given = [(f"jobs.notifications.{name}", text, "--set") for name, text in flags.items()]
-        delivery = delivery_of(load(flags=given).settings.jobs.notifications, secret_of)
+        given = [(f"notifications.{name}", text, "--set") for name, text in flags.items()]
+        delivery = delivery_of(load(flags=given).settings.notifications, secret_of)
         for receiver_of_run in (Notification("webhook", to=url), MAIL):
             await delivery.send(ended_run(), receiver_of_run, "1.0", NOW)
     assert b"\r\nwebhook-signature: v1," in requests[0]
@@ -48,8 +48,8 @@ async def test_webhooks_use_the_proxy_only_on_request(
 ) -> None:
     """`0.0.0.0` leads to this machine, but unlike loopback it does not bypass a proxy."""
     flags = {"allowed_networks": "0.0.0.0/32", "use_proxy": use_proxy}
-    given = [(f"jobs.notifications.{name}", text, "--set") for name, text in flags.items()]
-    delivery = delivery_of(load(flags=given).settings.jobs.notifications, secret_of)
+    given = [(f"notifications.{name}", text, "--set") for name, text in flags.items()]
+    delivery = delivery_of(load(flags=given).settings.notifications, secret_of)
     async with receiver(ACCEPTED) as (url, requests):
         monkeypatch.setenv("HTTP_PROXY", url)
         monkeypatch.setenv("NO_PROXY", "none.test")
@@ -59,19 +59,17 @@ async def test_webhooks_use_the_proxy_only_on_request(
 
 
 async def test_without_a_mail_server_a_mail_is_rejected_with_the_name_of_the_setting() -> None:
-    delivery = delivery_of(load().settings.jobs.notifications, secret_of)
-    with pytest.raises(Invalid, match=r"set jobs.notifications.mail_server"):
+    delivery = delivery_of(load().settings.notifications, secret_of)
+    with pytest.raises(Invalid, match=r"set notifications.mail_server"):
         await delivery.send(ended_run(), MAIL, "1.0", NOW)
 
 
 async def test_a_signing_secret_without_a_key_signs_nothing() -> None:
     """`whsec_$UNSET` signed with an empty key, which anybody has. Then it stopped the server."""
     flags = {"allowed_networks": "127.0.0.0/8", "signing_secret": "whsec_"}
-    loaded = load(
-        flags=[(f"jobs.notifications.{key}", text, "--set") for key, text in flags.items()]
-    )
+    loaded = load(flags=[(f"notifications.{key}", text, "--set") for key, text in flags.items()])
     assert any("no key after whsec_" in warning.text for warning in collect_config_warnings(loaded))
-    delivery = delivery_of(loaded.settings.jobs.notifications, secret_of)
+    delivery = delivery_of(loaded.settings.notifications, secret_of)
     async with receiver(ACCEPTED) as (url, requests):
         await delivery.send(ended_run(), Notification("webhook", to=url), "1.0", NOW)
     assert b"webhook-id" in requests[0]

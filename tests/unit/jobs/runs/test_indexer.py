@@ -16,7 +16,7 @@ from decube.daemon.recovery.planning import RowCollector, apply_plan, plan_recov
 from decube.jobs.runs.history import RunHistory, RunQuery
 from decube.jobs.runs.index import INDEX_PREFIX
 from decube.jobs.runs.indexer import RunIndexer, is_index_complete
-from decube.jobs.runs.revisions import REVISIONS_PREFIX, UPGRADED_SERVER_LABEL
+from decube.jobs.runs.revisions import REVISIONS_PREFIX
 from decube.jobs.runs.states import cancel, fail_pending
 from decube.jobs.runs.storage import FINISHED_RUNS, RUNS, RunStorage, RunUpdate
 from decube.jobs.runs.types import Run, RunSpec
@@ -88,7 +88,7 @@ async def test_a_script_is_stored_once_and_reaches_the_executor(store: Store) ->
     """Each run had its own copy: 0.9 GB in 30 days at one run a minute."""
     run_ids = await queue(store, 120, task=LONG)
     async with dispatching(store) as dispatcher:
-        executor = await FakeExecutor.connect(dispatcher)
+        executor = await FakeExecutor.connect(dispatcher, runtime="container")
         assignments = (await executor.work(wait_s=20)).assignments
         assert assignments
         assert all(assignment.task == LONG for assignment in assignments)
@@ -96,7 +96,7 @@ async def test_a_script_is_stored_once_and_reaches_the_executor(store: Store) ->
     assert await copies_of_script(store) == 1
     assert (await storage_of(store).get(run_ids[0])).spec.task == LONG
     waiting = msgspec.json.decode((await rows(store, RUNS.prefix()))[0].value)
-    assert waiting["spec"]["task"] == {"requires": {UPGRADED_SERVER_LABEL: "true"}}
+    assert "command" not in waiting["spec"].get("task", {})
 
 
 async def test_steps_are_stored_once_and_children_share_their_command(store: Store) -> None:
@@ -137,7 +137,9 @@ async def test_a_run_with_a_damaged_revision_waits_and_can_be_cancelled(store: S
     (revision,) = await rows(store, REVISIONS_PREFIX)
     await store.txn(Txn(success=(Put(revision.key, b'{"command": ["other"]}'),)))
     async with dispatching(store) as dispatcher:
-        assert (await (await FakeExecutor.connect(dispatcher)).work()).assignments == ()
+        assert (
+            await (await FakeExecutor.connect(dispatcher, runtime="container")).work()
+        ).assignments == ()
     storage = storage_of(store)
     assert "is damaged: delete that key" in (await storage.get(run_id)).status.reason
     run = await storage.update(RunUpdate(run_id, partial(cancel, user="ada", now=NOW)))
@@ -215,7 +217,7 @@ async def test_the_index_is_repaired_after_an_older_release_replaced_a_run(store
 async def test_a_run_that_continues_after_a_restore_keeps_its_revision(store: Store) -> None:
     (run_id,) = await queue(store, task=LONG)
     async with dispatching(store) as dispatcher:
-        await (await FakeExecutor.connect(dispatcher)).work(wait_s=20)
+        await (await FakeExecutor.connect(dispatcher, runtime="container")).work(wait_s=20)
     later = await RowCollector().read_store(store)
     plan = plan_recovery(Rollback(restored={}, later=later, is_complete=True, now=NOW))
     async with embedded() as restored:

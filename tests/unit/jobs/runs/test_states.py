@@ -13,6 +13,7 @@ from decube.jobs.protocol import Report
 from decube.jobs.runs.states import (
     StaleAttempt,
     apply_executor_lost,
+    apply_executor_shutdown,
     apply_report,
     assign,
     cancel,
@@ -32,7 +33,7 @@ ONCE = Retries()
 ID = "1851234567890123456"
 
 
-def a_run(on_lost: OnLost = "retry", retries: Retries = ONCE) -> Run:
+def a_run(on_lost: OnLost | None = "retry", retries: Retries = ONCE) -> Run:
     task = Task(command=("true",), on_lost=on_lost, retries=retries)
     return Run(ObjectMeta(name=Name(ID)), RunSpec(job="a", task=task))
 
@@ -106,6 +107,28 @@ def test_a_failure_is_retried_with_a_growing_delay() -> None:
     run = report(on(run), "FAILED", code=1)
     assert (run.status.state, run.status.attempt) == ("FAILED", 3)
     assert [attempt.exit_code for attempt in run.status.attempts] == [1, 1]
+
+
+@pytest.mark.parametrize(
+    ("retries", "state"),
+    [
+        (ONCE, "LOST"),
+        (Retries(max=1, exit_codes=(75,)), "LOST"),
+        (Retries(max=1), "PENDING"),
+        (Retries(lost_max=5), "PENDING"),
+    ],
+)
+def test_by_default_only_a_job_with_retries_starts_twice(retries: Retries, state: str) -> None:
+    """A payment was repeated when its executor was restarted."""
+    running = report(on(a_run(None, retries)), "RUNNING")
+    stopped = apply_executor_shutdown(running, "s1", NOW)
+    for run in (apply_executor_lost(running, "s1", NOW, "gone"), report(running, "LOST"), stopped):
+        assert run.status.state == state
+        assert ("does not start twice" in run.status.reason) == (state == "LOST")
+
+
+def test_a_run_that_never_reached_a_stopped_executor_is_not_lost() -> None:
+    assert apply_executor_shutdown(on(a_run(None)), "s1", NOW).status.state == "PENDING"
 
 
 def test_a_job_that_ends_its_executors_is_not_retried_forever() -> None:

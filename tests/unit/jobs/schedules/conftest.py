@@ -93,6 +93,9 @@ class RunsInMemory:
         self.cancelled.append(run_id)
         self.ended.add(run_id)
 
+    async def find_by_key(self, _user: User, _schedule: object, _key: str) -> None:
+        return None
+
     async def unset_secrets(self, _job: str) -> Sequence[UnsetSecret]:
         return ()
 

@@ -9,10 +9,12 @@ import pytest
 from tests.support.waiting import WAIT_S_MAX, wait_until_rejected
 from tests.unit.jobs.schedules.conftest import ADA, Scene
 
+from decube.access.users import User
 from decube.jobs.definitions.secrets import KeyMissing
+from decube.jobs.schedules.launcher import ScheduleLauncher
 from decube.jobs.schedules.service import ScheduleChange
 from decube.kit.clock import ManualClock
-from decube.kit.errors import NotFound, Unavailable
+from decube.kit.errors import Denied, NotFound, Unavailable
 
 HOURLY = ScheduleChange(job="backup", cron="@hourly", arguments={"to": "nas"}, overlap="allow")
 EVERY_MINUTE = ScheduleChange(job="backup", cron="* * * * *", overlap="allow")
@@ -162,6 +164,28 @@ async def test_a_run_that_is_rejected_is_recorded_and_later_times_still_run(scen
         await scene.advance_to("14:30")
         await scene.wait_for_runs(1)
     assert scene.runs.times == ["14:00"]
+
+
+async def test_a_time_is_missed_once_the_owner_has_lost_the_right(scene: Scene) -> None:
+    """The schedule of a revoked user kept running."""
+
+    async def revoked(_schedule: object) -> User:
+        raise Denied("its owner was revoked")
+
+    schedule, due = await scene.schedules.create("hourly", HOURLY, ADA), scene.clock.now()
+    await ScheduleLauncher(scene.objects, scene.runs, revoked).launch_due(schedule, due, due)
+    status = (await scene.schedules.get("hourly")).status
+    assert (scene.runs.queued, status.last_missed_reason) == ([], "its owner was revoked")
+
+
+async def test_the_requester_of_a_run_is_an_author_of_the_schedule_that_it_creates(
+    scene: Scene,
+) -> None:
+    """That user could approve the schedule's runs."""
+    facts = {"run": "1", "job": "setup", "requester": "rita"}
+    extra = tuple((f"decube.io/{key}", (value,)) for key, value in facts.items())
+    run = User(name="account", method="run-token", extra=extra)
+    assert (await scene.schedules.create("hourly", HOURLY, run)).spec.authors == ("rita", "account")
 
 
 async def test_times_are_missed_while_the_key_of_the_arguments_is_missing(scene: Scene) -> None:

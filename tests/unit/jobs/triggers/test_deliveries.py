@@ -24,13 +24,14 @@ from decube.jobs.runs.service import RunService
 from decube.jobs.runs.storage import RUNS, RunStorage
 from decube.jobs.triggers.receiver import DeliveryReceiver, DeliveryResult
 from decube.jobs.triggers.retention import DeliveryRetention
+from decube.jobs.triggers.rows import DELIVERIES
 from decube.jobs.triggers.service import (
     SecretRotation,
     TriggerChange,
     TriggerCreation,
     TriggerService,
 )
-from decube.jobs.triggers.types import DELIVERIES_PREFIX, TRIGGERS, PayloadCondition
+from decube.jobs.triggers.types import TRIGGERS, PayloadCondition
 from decube.jobs.types import EnvVars, JobSpec, Parameter, Step
 from decube.keyring.values import list_encrypted_values
 from decube.kit.clock import ManualClock
@@ -227,7 +228,7 @@ async def test_a_record_stays_while_its_delivery_is_valid(
     async def records_after(days: int) -> int:
         await server.clock.advance(timedelta(days=days).total_seconds())
         await server.retention.collect(server.clock.now())
-        return await server.count(DELIVERIES_PREFIX)
+        return await server.count(DELIVERIES.prefix)
 
     await server.create(scheme=scheme)
     await server.send()

@@ -1,4 +1,4 @@
-"""Workflows whose machines were chosen at the start, and what released servers see of choices."""
+"""Workflows whose machines were chosen at the start."""
 
 from __future__ import annotations
 
@@ -7,8 +7,7 @@ from msgspec.structs import replace
 from tests.support.jobs.workflows import PlannedRun, release, step, workflow
 
 from decube.jobs.choices.machines import MachineChooser
-from decube.jobs.definitions.steps import needs_newer_release
-from decube.jobs.types import JobSpec, MachineChoice, MachineRules, StepJob
+from decube.jobs.types import MachineChoice, MachineRules, StepJob
 from decube.kit.errors import Invalid
 
 
@@ -17,7 +16,6 @@ def release_on(choice: MachineChoice) -> PlannedRun:
     run = PlannedRun(spec)
     chooser = MachineChooser("flow", spec, {}, run.executors)
     run.run = replace(run.run, spec=chooser.apply(replace(run.run.spec, machines=choice)))
-    assert run.run.spec.needs_newer_release
     run.end("build")
     return run
 
@@ -29,6 +27,14 @@ def test_a_chosen_machine_that_disconnects_is_not_left_out() -> None:
     run.end("deploy@web2")
     assert [entry.executor for entry in run.status("deploy").runs] == ["web2", "web4"]
     assert run.states["deploy"] == "RUNNING"
+
+
+def test_a_selector_chooses_a_machine_that_is_down_but_a_name_does_not() -> None:
+    spec = replace(release(), choose_machines=MachineRules())
+    chooser = MachineChooser("flow", spec, {}, {"a": {"role": "web"}}, {"b": {"role": "web"}})
+    assert chooser.choose(MachineChoice(selector="role=web")) == ["a", "b"]
+    with pytest.raises(Invalid, match="machine 'b' is not connected"):
+        chooser.choose(MachineChoice(names=("b",)))
 
 
 def test_a_machine_that_joins_after_the_start_is_left_out() -> None:
@@ -47,9 +53,3 @@ def test_a_workflow_cannot_bypass_the_rules_of_its_jobs(rules: object, error: st
     outer = workflow(step("call", job="inner"))
     with pytest.raises(Invalid, match=error):
         MachineChooser("outer", outer, jobs, {"a": {}, "b": {}}).choose(MachineChoice())
-
-
-def test_jobs_with_choices_are_hidden_from_released_servers() -> None:
-    computed = {"args": [{"name": "app", "choices_from": {"kind": "pods"}}]}
-    specs = (workflow(env_vars=computed), workflow(choose_machines={}), JobSpec())
-    assert list(map(needs_newer_release, specs)) == [True, True, False]

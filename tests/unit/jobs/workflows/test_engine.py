@@ -165,31 +165,6 @@ async def test_each_step_starts_once_and_on_its_machine(server: Server) -> None:
     assert not (await one.work()).assignments
 
 
-@pytest.mark.parametrize(
-    ("inner", "is_hidden"),
-    [
-        (workflow(step("a")), False),
-        (workflow(step("a", for_each={"items": ["x"]})), True),
-        (workflow(step("a", approval={"groups": ["x"], "parameters": [{"name": "n"}]})), True),
-        (workflow(step("a"), workflow_timeout_seconds=60), True),
-    ],
-)
-async def test_servers_of_0_1_cannot_read_what_they_would_misexecute(
-    server: Server, inner: JobSpec, *, is_hidden: bool
-) -> None:
-    """They ignore unknown fields, but reject a global object that names a namespace."""
-    await server.jobs.create("inner", inner, {})
-    run_id = await server.start(workflow(step("b", job="inner")))
-    run = await server.until(run_id, lambda run: run.status.steps)
-    for key in ("jobs/inner", f"runs/{run_id}", f"runs/{run.status.steps[0].runs[0].id}"):
-        (row,) = (
-            await server.store.range(RangeRequest(range=KeyRange(f"/decube/{key}".encode())))
-        ).kvs
-        assert ("namespace" in msgspec.json.decode(row.value)["metadata"]) == is_hidden
-    assert not run.metadata.namespace
-    assert (await server.jobs.update("inner", inner, {})).metadata.generation == 1
-
-
 async def test_a_wide_fan_out_starts_in_several_writes(server: Server) -> None:
     executors = [await server.connect(f"e{number}") for number in range(25)]
     run_id = await server.start(workflow(step("a"), step("b", "a", fan_out={})))
@@ -214,11 +189,82 @@ async def test_a_new_leader_continues_with_what_ended_meanwhile(server: Server) 
 
 async def test_a_machine_that_left_fails_its_step(server: Server) -> None:
     executor = await server.connect("one")
-    run_id = await server.start(workflow(step("a"), step("b", "a", fan_out={"wait_seconds": 0})))
+    each = step("b", "a", fan_out={"wait_seconds": 0}, on_lost="retry")
+    run_id = await server.start(workflow(step("a"), each))
     await succeed(executor)
     await take(executor)
     await server.dispatcher.end(executor.name, executor.session)
     assert "executor one is not connected" in (await server.ended(run_id)).status.reason
+
+
+async def with_one_machine_down(server: Server) -> FakeExecutor:
+    up, down = await server.connect("up"), await server.connect("down")
+    await server.dispatcher.end(down.name, down.session)
+    for dispatcher in server.dispatchers:
+        await catch_up(server.store, dispatcher)
+    return up
+
+
+async def test_a_fan_out_fails_while_a_known_machine_is_down(server: Server) -> None:
+    """It succeeded on the other machines, and did not name that one."""
+    up = await with_one_machine_down(server)
+    run_id = await server.start(workflow(step("patch", fan_out={"wait_seconds": 0})))
+    await succeed(up)
+    status = (await server.ended(run_id)).status
+    assert status.state == "FAILED"
+    assert "1 of 2 machines failed (down: executor down is not connected" in status.reason
+    assert "`decube executor remove`" in status.reason
+
+    with pytest.raises(Conflict, match="executor up is connected"):
+        await server.dispatcher.known.remove("up")
+    assert await server.dispatcher.known.remove("down")
+    for dispatcher in server.dispatchers:
+        await catch_up(server.store, dispatcher)
+    run_id = await server.queue()
+    await succeed(up)
+    assert (await server.ended(run_id)).status.state == "SUCCEEDED"
+
+
+async def test_a_fan_out_can_be_for_the_connected_machines_only(server: Server) -> None:
+    up = await with_one_machine_down(server)
+    run_id = await server.start(workflow(step("patch", fan_out={"connected_only": True})))
+    await succeed(up)
+    assert (await server.ended(run_id)).status.state == "SUCCEEDED"
+
+
+async def test_too_few_machines_name_those_that_are_down(server: Server) -> None:
+    await with_one_machine_down(server)
+    flow = workflow(step("patch", fan_out={"machines_min": 2, "wait_seconds": 0}))
+    reason = (await server.ended(await server.start(flow))).status.reason
+    assert reason.endswith("machines_min is 2, but 1 match; not connected: down")
+
+
+@pytest.mark.parametrize(
+    ("first_step", "max_running", "overlaps"),
+    [
+        ({"approval": {"groups": ["release"]}}, None, False),
+        ({"fan_out": {}}, None, False),
+        ({"job": "inner"}, None, False),
+        ({"fan_out": {}}, 0, True),
+        ({"job": "inner"}, 2, True),
+        ({}, None, True),
+    ],
+)
+async def test_runs_with_an_approval_or_a_fan_out_take_turns(
+    server: Server, first_step: dict[str, object], max_running: int | None, *, overlaps: bool
+) -> None:
+    """The older of two releases could be deployed last."""
+    await server.jobs.create("inner", workflow(step("each", fan_out={})), {})
+    first = await server.start(workflow(step("a", **first_step), max_running=max_running))
+    await server.until(first, lambda run: run.status.state == "RUNNING")
+    second = await server.queue()
+    if not overlaps:
+        await catch_up(server.store, server.dispatcher)
+        waiting = server.dispatcher.with_pending_reason(await server.runs.get(second))
+        assert waiting.status.state == "PENDING"
+        assert "max_running" in waiting.status.reason
+        await server.runs.cancel(first, ANN)
+    await server.until(second, lambda run: run.status.state == "RUNNING")
 
 
 async def test_a_step_runs_a_job_as_it_was_published_with_the_secrets_that_it_declares(

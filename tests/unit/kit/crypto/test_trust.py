@@ -61,17 +61,29 @@ def write_bare_certificates(directory: Path, issuers: dict[str, str]) -> None:
     (directory / "chain").write_bytes(key_pem(keys["server"]) + chain)
 
 
-def check_trust_in_a_bare_chain(python: str | Path, tmp_path: Path) -> None:
+def test_any_certificate_of_a_bare_chain_can_be_trusted(tmp_path: Path) -> None:
+    """By default, Python rejects such CAs."""
     issuers = {"root": "root", "intermediate": "root", "server": "intermediate", "other": "other"}
     write_bare_certificates(tmp_path, issuers)
-    command = [python, "-B", "-c", HANDSHAKES, *(tmp_path / name for name in ("chain", *issuers))]
+    files = (tmp_path / name for name in ("chain", *issuers))
+    command = [sys.executable, "-B", "-c", HANDSHAKES, *files]
     output = subprocess.check_output(command, cwd=ROOT / "src", text=True)
     assert output.split() == ["accepted", "accepted", "accepted", "rejected"]
 
 
-def test_any_certificate_of_a_bare_chain_can_be_trusted(tmp_path: Path) -> None:
-    """Python 3.11 rejected all but the root."""
-    check_trust_in_a_bare_chain(sys.executable, tmp_path)
+def test_conda_trusts_the_authorities_of_the_machine(tmp_path: Path) -> None:
+    """Its OpenSSL reads only a bundle of its own, which lacks the CA of a company."""
+    write_bare_certificates(tmp_path, {"server": "intermediate", "intermediate": "intermediate"})
+    (tmp_path / "ssl").mkdir()
+    (tmp_path / "ssl/cert.pem").touch()
+    program = (
+        "import sys; from decube.kit.crypto import trust; "
+        "sys.base_prefix, *trust._SYSTEM_BUNDLES = sys.argv[1:]; "
+        "print(trust.client_context().get_ca_certs())"
+    )
+    paths = (tmp_path, tmp_path / "absent", tmp_path / "intermediate")
+    command = [sys.executable, "-B", "-c", program, *paths]
+    assert "'intermediate'" in subprocess.check_output(command, cwd=ROOT / "src", env={}, text=True)
 
 
 def test_no_client_has_the_defaults_of_python() -> None:

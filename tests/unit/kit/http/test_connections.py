@@ -92,7 +92,7 @@ def test_the_response_to_a_body_that_the_server_did_not_read_is_returned() -> No
 
 
 def test_the_response_to_an_unread_body_is_returned_with_tls_too(tmp_path: Path) -> None:
-    """With Python 3.11.2 of Debian 12, the error of the write hid the response."""
+    """The error of the write hid the response."""
     pair, tls = TestCa(tmp_path).issue("server"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(pair.cert_file, pair.key_file)
     with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor(1) as pool:

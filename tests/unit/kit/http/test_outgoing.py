@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import ssl
 from functools import partial
 from typing import TYPE_CHECKING
@@ -13,6 +14,9 @@ from tests.support.network.proxies import tunnel_proxy
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.http.outgoing import Dialer, send_request
+from decube.kit.net.addresses import Address
+from decube.kit.net.proxies import parse_proxy
+from decube.kit.net.socks import request_socks_tunnel
 
 if TYPE_CHECKING:
     from http.server import BaseHTTPRequestHandler
@@ -53,7 +57,7 @@ async def test_https_goes_through_a_tunnel(tls: ssl.SSLContext, scheme: str) -> 
         async with tunnel_proxy(scheme, server, tls if scheme == "https" else None) as (at, asked):
             dialer = Dialer({"HTTPS_PROXY": f"{scheme}://ada:p%40ss@{at}"})
             assert (await get("https://files.test/file", dialer=dialer)).body == b"/file"
-            with pytest.raises(OSError, match=r"status 407|requires other credentials"):
+            with pytest.raises(OSError, match=r"status 407|No acceptable authentication"):
                 await get("https://files.test", dialer=Dialer({"HTTPS_PROXY": f"{scheme}://{at}"}))
             with pytest.raises(ssl.SSLCertVerificationError):
                 await get("https://other.test", dialer=dialer)
@@ -61,6 +65,25 @@ async def test_https_goes_through_a_tunnel(tls: ssl.SSLContext, scheme: str) -> 
         "files.test:443",
         "ada:p@ss" if scheme == "socks5" else "Basic YWRhOnBAc3M=",
     )
+
+
+@pytest.mark.parametrize(("written", "sent"), [("zo%C3%AB:%C3%A9", "zoë:é"), ("ada", "ada:")])
+async def test_a_socks_proxy_gets_any_credentials(written: str, sent: str) -> None:
+    with responding(echo_target) as server:
+        async with tunnel_proxy("socks5", server) as (at, asked):
+            dialer = Dialer({"http_proxy": f"socks5://{written}@{at}"})
+            assert (await get("http://files.test/file", dialer=dialer)).body == b"/file"
+    assert asked == [("files.test:80", sent)]
+
+
+async def test_a_socks_tunnel_sends_small_writes_at_once() -> None:
+    """Otherwise keystrokes of a terminal would wait for the acknowledgement of earlier ones."""
+    with responding(echo_target) as server:
+        async with tunnel_proxy("socks5", server) as (at, _):
+            proxy = parse_proxy(f"socks5://ada:secret@{at}")
+            assert proxy is not None
+            with await request_socks_tunnel(proxy, Address("files.test", 80)) as tunnel:
+                assert tunnel.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
 
 
 async def test_a_proxy_without_tls_may_be_written_with_https(tls: ssl.SSLContext) -> None:

@@ -43,10 +43,9 @@ def decoded(rows: list[KeyValue]) -> list[Any]:
     return [decode_stored_object(CONFIG_MAPS, row.value, row.mod_revision) for row in rows]
 
 
-@pytest.mark.parametrize("has_type_meta", [False, True])
-def test_objects_have_their_revisions(rows: list[KeyValue], *, has_type_meta: bool) -> None:
-    left_out = () if has_type_meta else ("kind", "apiVersion")
-    items = json.loads(b"[%b]" % encode_list_items(CONFIG_MAPS, rows, has_type_meta=has_type_meta))
+def test_objects_have_their_revisions(rows: list[KeyValue]) -> None:
+    left_out = ("kind", "apiVersion")
+    items = json.loads(b"[%b]" % encode_list_items(CONFIG_MAPS, rows))
     assert items == [
         {name: value for name, value in item.items() if name not in left_out}
         for item in decoded(rows)
@@ -59,7 +58,7 @@ def test_metadata_does_not_end_at_brackets_in_strings(rows: list[KeyValue]) -> N
 
 
 def test_an_empty_list_has_no_bytes() -> None:
-    assert encode_list_items(CONFIG_MAPS, [], has_type_meta=False) == b""
+    assert encode_list_items(CONFIG_MAPS, []) == b""
 
 
 def test_truncated_metadata_is_an_error() -> None:

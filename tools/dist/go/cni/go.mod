@@ -1,6 +1,6 @@
 module decube.dev/tools/dist/cni
 
-go 1.26.8
+go 1.27.5
 
 tool (
 	github.com/containernetworking/plugins/plugins/ipam/host-local

@@ -55,12 +55,16 @@ func load(name string, files, envFiles, profiles []string) ([]byte, error) {
 		cli.WithDefaultProfiles(profiles...),
 		cli.WithName(name),
 		cli.WithDiscardEnvFile,
+		cli.WithConsistency(false),
 	)
 	if err != nil {
 		return nil, err
 	}
 	project, err := options.LoadProject(context.Background())
 	if err != nil {
+		return nil, err
+	}
+	if err := checkConsistency(options, project); err != nil {
 		return nil, err
 	}
 	project = project.WithoutUnnecessaryResources()

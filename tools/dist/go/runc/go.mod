@@ -1,6 +1,6 @@
 module decube.dev/tools/dist/runc
 
-go 1.26.8
+go 1.27.5
 
 tool github.com/opencontainers/runc
 

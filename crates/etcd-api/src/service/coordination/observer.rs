@@ -74,7 +74,7 @@ impl Observer {
         // compacted; clients then observe again.
         let code = if error.code() == Code::Unknown { Code::Ok } else { error.code() };
         self.open.end(code);
-        Some(next).filter(|_| code != Code::Ok)
+        (code != Code::Ok).then_some(next)
     }
 
     async fn next_leader(&mut self) -> Result<LeaderResponse, Status> {

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 import structlog
 
+from decube.access.authentication.bearer_tokens.revoked_users import revocation_row
 from decube.access.authentication.bearer_tokens.types import (
     ID_LENGTH,
     PREFIX,
@@ -26,6 +27,7 @@ from decube.access.authentication.bearer_tokens.types import (
     token_sha256,
 )
 from decube.access.authentication.bearer_tokens.unstored import UnstoredTokens
+from decube.access.retired_machines import MACHINE_USER_PREFIXES
 from decube.access.users import ANONYMOUS, User
 from decube.kit.errors import Corrupt, DecubeError, Exhausted, Invalid, NotFound, Unauthenticated
 from decube.kit.tasks import wait_at_most
@@ -145,12 +147,20 @@ class BearerTokens:
         # Record it first: the deletion can take effect although this call is cancelled.
         if self._record_revocation is not None:
             await self._record_revocation(token_id)
+        await self._record_revoked_user(token_id)
         was_unstored = await self.unstored.remove(token_id)
         existed = await self.objects.delete("", token_id) or was_unstored
         with suppress(DecubeError):  # the token is deleted, whatever happens now
             after = await self._store.range(RangeRequest(range=TOKENS.scope(), limit=1))
             await self._wait_for_cache(after.revision)
         return existed
+
+    async def _record_revoked_user(self, token_id: str) -> None:
+        """Let the schedules of a token's user notice. A full store must not keep the token."""
+        with suppress(NotFound, Corrupt, Exhausted):
+            user = (await self._fetch(token_id)).user
+            if not user.name.startswith(MACHINE_USER_PREFIXES):
+                await revocation_row(user.name).overwrite(self._store, rfc3339(self._clock.now()))
 
     def user_of(self, text: str) -> User | None:
         """Return the user of a cached token, expired or not; None on a cache miss.
@@ -183,7 +193,7 @@ class BearerTokens:
         """Return whether the store has a token with this id, which was not revoked."""
         try:
             return bool((await self._fetch(token_id)).digest)
-        except (NotFound, Corrupt):
+        except NotFound, Corrupt:
             return False
 
     async def _fetch(self, token_id: str) -> CachedToken:

@@ -203,5 +203,5 @@ def _import_public_key(members: Mapping[str, Any]) -> RSAKey | ECKey | None:
         if not _MODULUS_LENGTH_MIN <= len(parts["n"]) <= _MODULUS_LENGTH_MAX:
             return None
         return RSAKey.import_key(parts)
-    except (JoseError, ValueError, TypeError, KeyError):
+    except JoseError, ValueError, TypeError, KeyError:
         return None

@@ -104,7 +104,7 @@ class SigningKeys:
             return None
         try:
             return _load_public_key(await self.objects.get("", key_id))
-        except (NotFound, Corrupt):
+        except NotFound, Corrupt:
             return None
 
     def trusts(self, key: object) -> bool:

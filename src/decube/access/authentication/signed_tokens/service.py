@@ -143,6 +143,7 @@ class SignedTokens:
             groups=groups_of_user(token.string_list_claim("groups")),
             method="signed-token",
             credential=token.string_claim("jti"),
+            parent=token.string_claim("parent"),
             expires_at_s=token.end_s(self._clock.unix_s(), LEEWAY_S),
             executor_labels=tuple((label, value) for label, _, value in labels),
             # A node could get a certificate with its token's generation.

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.agent.network.cni_config import DEFAULT_ROUTES
-from decube.containers.simulated.namespaces import entered_network_namespace
+from decube.cri.simulated.namespaces import entered_network_namespace
 from decube.kit.net.ip_families import ip_family_of, is_ipv6
 from decube.kit.net.netlink import (
     NETLINK_ROUTE,

@@ -30,6 +30,8 @@ class PeerNode(NamedTuple):
     public_key: bytes = b""
     is_ready: bool = True
     creation_timestamp: str = ""
+    is_unreachable: bool = False
+    """Whether its `Ready` is Unknown."""
 
     @property
     def addresses_behind_nat(self) -> tuple[str, ...]:
@@ -51,6 +53,7 @@ def parse_peer_node(node: Node) -> PeerNode:
         _parse_wireguard_public_key(annotations.get(WIREGUARD_KEY_ANNOTATION, "")),
         ready_condition_status(node) == "True",
         node["metadata"].get("creationTimestamp") or "",
+        ready_condition_status(node) == "Unknown",
     )
 
 

@@ -131,6 +131,11 @@ def tunnel_port(mode: TunnelMode) -> int:
     return WIREGUARD_PORT if mode == "wireguard" else VXLAN_PORT
 
 
+def bridge_address_of(pod_cidr: str) -> str:
+    """Return the address that a node has in its pod CIDR."""
+    return _reserved_ips_of_pod_cidr(pod_cidr).bridge
+
+
 def _validate_and_reserve_peer_node(
     local: LocalNodeRoutingConfig,
     peer: PeerNode,

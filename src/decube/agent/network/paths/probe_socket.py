@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 _MAGIC: Final = b"DCP1"
 """In place of the VXLAN flags, with the bit for a valid network id cleared."""
-_SOURCE_PORT: Final = 61789
+SOURCE_PORT: Final = 61789
 """Another one, as in VXLAN. Otherwise a stateful firewall would take probes for replies."""
 _PAYLOAD: Final = struct.Struct("!4s8s??")
 _UDP_HEADER: Final = struct.Struct("!HHHH")
@@ -73,7 +73,7 @@ class ProbeSocket:
         with ExitStack() as opened:
             sender = opened.enter_context(socket.socket(family, kind, socket.IPPROTO_RAW))
             receiver = opened.enter_context(socket.socket(family, kind, socket.IPPROTO_UDP))
-            _attach_probe_bpf_filter(receiver)
+            attach_magic_filter(receiver, _MAGIC)
             loop.add_reader(receiver.fileno(), self._receive_probes, receiver)
             opened.callback(loop.remove_reader, receiver.fileno())
             self._open.push(opened.pop_all())
@@ -91,8 +91,8 @@ class ProbeSocket:
                 self._on_probe(source, ReachabilityProbeMessage(*_PAYLOAD.unpack(payload)[1:]))
 
 
-def _attach_probe_bpf_filter(receiver: socket.socket) -> None:
-    """Attach a BPF filter to a raw socket, so that it receives only node reachability probes."""
+def attach_magic_filter(receiver: socket.socket, magic: bytes) -> None:
+    """Let a raw socket receive only the datagrams for VXLAN's port that start with four bytes."""
     is_ipv4 = receiver.family == socket.AF_INET
     program = (
         # X = the length of the IP header, which only IPv4 sockets receive.
@@ -100,7 +100,7 @@ def _attach_probe_bpf_filter(receiver: socket.socket) -> None:
         (0x48, 0, 0, 2),  # A = the destination port
         (0x15, 0, 3, VXLAN_PORT),  # if it differs, drop
         (0x40, 0, 0, _UDP_HEADER.size),  # A = the first word of the payload
-        (0x15, 0, 1, int.from_bytes(_MAGIC, "big")),  # if it differs, drop
+        (0x15, 0, 1, int.from_bytes(magic, "big")),  # if it differs, drop
         (0x06, 0, 0, _DATAGRAM_BYTES_MAX),  # accept
         (0x06, 0, 0, 0),  # drop
     )
@@ -116,7 +116,7 @@ def _encode_probe_packet(
     """Encode a probe with its UDP and IP headers."""
     addresses = ip_address(route.source).packed + ip_address(route.destination).packed
     payload, protocol = _PAYLOAD.pack(_MAGIC, *probe), socket.IPPROTO_UDP
-    ports, length = (_SOURCE_PORT, VXLAN_PORT), _UDP_HEADER.size + len(payload)
+    ports, length = (SOURCE_PORT, VXLAN_PORT), _UDP_HEADER.size + len(payload)
     # The Internet checksum, RFC 1071: a sum of 16-bit words with carries is a remainder.
     total = int.from_bytes(addresses + payload, "big") + protocol + 2 * length + sum(ports)
     udp = _UDP_HEADER.pack(*ports, length, 0xFFFF - total % 0xFFFF) + payload

@@ -7,11 +7,13 @@ may have no effect yet, and they read more than the rules do.
 from __future__ import annotations
 
 from dataclasses import replace
-from itertools import islice
+from itertools import islice, product
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final, cast
 
 import structlog
 
+from decube.apiserver.diagnosis.abilities.workloads import next_pod_of
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding, ReadForbidden
 from decube.apiserver.diagnosis.mistakes import (
     accounts,
@@ -23,13 +25,17 @@ from decube.apiserver.diagnosis.mistakes import (
     templates,
 )
 from decube.apiserver.diagnosis.mistakes.templates import Template
-from decube.apiserver.diagnosis.pods import diagnose_restarted_pod
+from decube.apiserver.diagnosis.pods import diagnose_memory_kill
+from decube.apiserver.diagnosis.restarts import (
+    RESTARTED_PODS_MAX,
+    diagnose_crash_loop,
+    owners_of_pods,
+)
 from decube.kit.errors import Invalid
 from decube.kube import kinds
 from decube.kube.metadata import is_terminating
 from decube.kube.pods import has_no_containers, is_terminal
 from decube.kube.workloads import job_finished_condition
-from decube.registry.admission.plugins.pod_security import pod_or_template_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -43,7 +49,6 @@ if TYPE_CHECKING:
     _PodCheck = Callable[[UserScopedLister, Template], Iterator[Finding]]
 
 _FINDINGS_MAX: Final = 10
-_RESTARTED_PODS_MAX: Final = 100
 _log = structlog.get_logger("decube.diagnosis")
 _OUTSIDE: Final[tuple[_PodCheck, ...]] = (
     accounts.check_account_of_pod,
@@ -58,7 +63,8 @@ _POD_CHECKS: Final[tuple[_PodCheck, ...]] = (
     containers.check_memory_units,
     containers.check_user,
     containers.check_sub_paths,
-    containers.check_nodes_of_cron_job,
+    containers.check_next_pod,
+    containers.check_listeners,
     *_OUTSIDE,
     budgets.check_budgets_of_pod,
 )
@@ -66,7 +72,7 @@ _SUSPECTS: Final[Mapping[str, tuple[_PodCheck, ...]]] = {
     "ImagePullFailed": (templates.check_pull_secrets,),
     **dict.fromkeys(
         ("CrashLoopBackOff", "ContainerFailed", "ProbeFailed", "NotReady"),
-        (*_OUTSIDE, policies.check_isolation),
+        (*_OUTSIDE, policies.check_unknown_hosts, policies.check_isolation),
     ),
 }
 """What can cause each failure of a pod."""
@@ -76,8 +82,7 @@ def _check_pod(
     view: UserScopedLister, subject: DiagnosedObjectRef, obj: Object
 ) -> Iterator[Finding]:
     if _will_start_containers(subject.kind, obj):
-        pod = pod_or_template_of(subject.kind, obj)
-        pod = {**pod, "metadata": {**pod.get("metadata", {}), "namespace": subject.namespace}}
+        pod = next_pod_of(subject, obj)
         for check in _POD_CHECKS:
             yield from check(view, Template(subject, pod))
 
@@ -85,17 +90,19 @@ def _check_pod(
 def _check_restarts(
     view: UserScopedLister, subject: DiagnosedObjectRef, obj: Object
 ) -> Iterator[Finding]:
-    """Without a readiness probe, a crashing pod is ready for a moment after each restart."""
-    if subject.kind is kinds.PODS:
-        yield from filter(None, [diagnose_restarted_pod(view, cast("api.Pod", obj))])
+    if finding := diagnose_crash_loop(view, subject.kind, obj):
+        yield finding
         return
-    owners: Iterable[Any] = [obj]
-    if subject.kind is kinds.DEPLOYMENTS:
-        owners = view.list_owned_objects(kinds.REPLICA_SETS, obj)
-    restarted = (pod for owner in owners for pod in view.restarted_pods_of_owner(owner))
-    causes = (diagnose_restarted_pod(view, pod) for pod in islice(restarted, _RESTARTED_PODS_MAX))
-    if cause := next(filter(None, causes), None):
-        yield templates.mistake(subject, "has a pod that keeps restarting", cause)
+    if subject.kind is kinds.PODS:
+        yield from filter(None, [diagnose_memory_kill(view, cast("api.Pod", obj))])
+        return
+    owners = owners_of_pods(view, subject.kind, obj)
+    texts = product(owners, (b'"OOMKilled"', b'"Evicted"'))
+    killed = (pod for owner, text in texts for pod in view.pods_of_owner_mentioning(owner, text))
+    causes = (diagnose_memory_kill(view, pod) for pod in islice(killed, RESTARTED_PODS_MAX))
+    if cause := min(filter(None, causes), key=attrgetter("is_suspicion"), default=None):
+        finding = templates.mistake(subject, "has had a pod without enough memory", cause)
+        yield replace(finding, is_suspicion=cause.is_suspicion)
 
 
 def _check_webhooks(
@@ -195,7 +202,7 @@ def _collect(view: UserScopedLister, checks: Iterable[Iterator[Finding]]) -> lis
             found.extend(islice(findings, _FINDINGS_MAX))
         except ReadForbidden as error:
             view.not_checked[str(error)] = None
-        except (Invalid, KeyError, TypeError, ValueError):  # It must not hide what the rules find.
+        except Invalid, KeyError, TypeError, ValueError:  # It must not hide what the rules find.
             _log.exception("an object cannot be checked")
             view.not_checked["what depends on a malformed object"] = None
     return found

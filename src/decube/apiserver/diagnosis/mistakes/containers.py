@@ -5,11 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.apiserver.diagnosis.abilities.backends import find_loopback_listeners
+from decube.apiserver.diagnosis.abilities.replacement import find_full_quota, find_missing_node
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.apiserver.diagnosis.mistakes.templates import find_missing_key, mistake
 from decube.kube import kinds, pods
-from decube.kube.metadata import labels_of, name_of
-from decube.kube.node_affinity import RequiredNodeAffinityMatcher
+from decube.kube.metadata import labels_of
 from decube.kube.quantities import parse_quantity
 
 if TYPE_CHECKING:
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
 
     from decube.apiserver.diagnosis.mistakes.templates import Template
     from decube.apiserver.diagnosis.view import UserScopedLister
+    from decube.kube import api
 
 _MEMORY_BYTES_MIN: Final = 100_000
 """No process fits into less, so such an amount has the unit `m`, or none."""
@@ -82,18 +84,33 @@ def check_sub_paths(view: UserScopedLister, template: Template) -> Iterator[Find
                     yield replace(mistake(template.subject, message, cause), is_suspicion=True)
 
 
-def check_nodes_of_cron_job(view: UserScopedLister, template: Template) -> Iterator[Finding]:
-    """Yield a suspicion if no node has the labels that the next run needs.
+def check_listeners(view: UserScopedLister, template: Template) -> Iterator[Finding]:
+    """Yield a finding if a port that a Service targets is open only for the pod itself."""
+    if template.subject.kind is kinds.PODS:
+        yield from find_loopback_listeners(view, template.pod)
+    elif pod := _first_pod_of(view, template):
+        for cause in find_loopback_listeners(view, pod):
+            yield mistake(template.subject, "cannot be reached", cause)
 
-    Other workloads have a Pending pod that shows it. The node may be added before the run.
+
+def check_next_pod(view: UserScopedLister, template: Template) -> Iterator[Finding]:
+    """Yield a finding if a quota has no room for the next pod, and a suspicion if no node has.
+
+    A workload without pods has a rejection or a Pending pod that shows it. A node may be added.
     """
-    if template.subject.kind is not kinds.CRON_JOBS:
+    subject, pod = template
+    if subject.kind in (kinds.PODS, kinds.JOBS):
         return
-    matcher = RequiredNodeAffinityMatcher(template.pod["spec"])
-    nodes = [] if matcher.matches_all_nodes else view.list_if_allowed(kinds.NODES, "")
-    if nodes and not any(matcher.matches(name_of(node), labels_of(node)) for node in nodes):
-        message = "has no node for its next run: none matches its nodeSelector and affinity"
-        step = "compare them with `decube get nodes --show-labels`"
-        yield Finding(
-            template.subject, "NoMatchingNodes", message, step, "warning", is_suspicion=True
-        )
+    old = _first_pod_of(view, template)
+    if subject.kind is kinds.CRON_JOBS:
+        old = pod if (view.get(*subject) or {}).get("status", {}).get("active") else None
+    elif old is None or pods.phase_of(old) != "Running":
+        return
+    yield from filter(None, [find_full_quota(view, subject, pod, old)])
+    if finding := find_missing_node(view, subject, pod):
+        yield replace(finding, is_suspicion=True)
+
+
+def _first_pod_of(view: UserScopedLister, template: Template) -> api.Pod | None:
+    labels = labels_of(template.pod)
+    return view.first_pod_matching(template.namespace, {"matchLabels": labels}) if labels else None

@@ -5,6 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.apiserver.diagnosis.abilities.backends import find_loopback_listeners, targets_of
+from decube.apiserver.diagnosis.abilities.hosts import find_obstacle, routes_of
+from decube.apiserver.diagnosis.abilities.ingress_controllers import diagnose_controller
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.apiserver.diagnosis.mistakes.policies import check_ports_of_service
 from decube.apiserver.diagnosis.mistakes.templates import find_missing, find_missing_key, mistake
@@ -77,6 +80,7 @@ def check_service(
             case _:
                 view.not_checked["its external name"] = None
     elif spec.get("selector"):
+        yield from _check_listeners(view, subject, service)
         yield from _check_numbered_target_ports(view, subject, service)
     elif (
         (subject.namespace, subject.name) not in _BUILT_IN_SERVICES
@@ -89,6 +93,15 @@ def check_service(
         has_pod = any(view.first_pod_matching(subject.namespace, item) for item in selectors)
         message = "has no selector and no endpoints"
         yield Finding(subject, "NoSelector", message, step, "warning", is_suspicion=not has_pod)
+
+
+def _check_listeners(
+    view: UserScopedLister, subject: DiagnosedObjectRef, service: api.Service
+) -> Iterator[Finding]:
+    for number, target in targets_of(view, service):
+        for cause in find_loopback_listeners(view, target.pod):
+            if cause.message == pods.describe_loopback_port(target.number, target.protocol):
+                yield mistake(subject, f"is unreachable on the port {number}", cause)
 
 
 def _services_with_slices(view: UserScopedLister, namespace: str) -> set[str | None]:
@@ -115,33 +128,25 @@ def _check_numbered_target_ports(
 def check_ingress(
     view: UserScopedLister, subject: DiagnosedObjectRef, ingress: api.Ingress
 ) -> Iterator[Finding]:
-    """Yield a finding for a missing class or TLS Secret, and for backends that policies block."""
+    """Yield a finding for a missing controller or TLS Secret, and for each route that fails."""
     spec, annotations = ingress["spec"], annotations_of(ingress)
-    if cause := find_missing(view, kinds.INGRESS_CLASSES, "", spec.get("ingressClassName") or ""):
-        step = "use one of `decube get ingressclasses`, or run `decube addons enable ingress`"
-        yield mistake(subject, "has no controller", replace(cause, next_step=step))
-    elif view.can_check(kinds.INGRESS_CLASSES, "") and not (
-        "kubernetes.io/ingress.class" in annotations
-        or view.list_if_allowed(kinds.INGRESS_CLASSES, "")
-    ):
-        message = "may have no controller: the cluster has no IngressClass"
-        step = "run `decube addons enable ingress`"
-        yield Finding(subject, "NoIngressClass", message, step, "warning", is_suspicion=True)
+    if finding := diagnose_controller(view, ingress):
+        # A controller may still be starting, or be about to take an Ingress without a class.
+        is_early = not spec.get("ingressClassName") or finding.reason == "ControllerUnavailable"
+        yield replace(finding, is_suspicion=is_early and view.is_recently_created(ingress))
     is_issued = any(key.startswith(_ISSUER_PREFIXES) for key in annotations)
     for tls in () if https.ISSUER_KEY in annotations else spec.get("tls", ()):
         target = DiagnosedObjectRef(kinds.SECRETS, subject.namespace, tls.get("secretName", ""))
         if target.name and (cause := find_missing_key(view, target, ("tls.crt", "tls.key"))):
             yield replace(mistake(subject, "has no certificate", cause), is_suspicion=is_issued)
-    paths = (
-        path for rule in spec.get("rules", ()) for path in rule.get("http", {}).get("paths", ())
-    )
-    backends = (spec.get("defaultBackend", {}), *(path["backend"] for path in paths))
-    for backend in filter(None, (backend.get("service") for backend in backends)):
-        target = DiagnosedObjectRef(kinds.SERVICES, subject.namespace, backend["name"])
-        port = backend["port"].get("name") or backend["port"].get("number")
-        for cause in check_backend(view, target, port):
+    for route in routes_of(ingress):
+        causes = list(check_backend(view, route.service, route.port))
+        if all(cause.is_suspicion for cause in causes):
+            causes[:0] = filter(None, [find_obstacle(view, ingress, route)])
+        for cause in causes:
             finding = mistake(subject, "has a failing backend", cause)
-            yield replace(finding, is_suspicion=cause.is_suspicion)
+            is_own = cause.subject == subject
+            yield cause if is_own else replace(finding, is_suspicion=cause.is_suspicion)
 
 
 def check_backend(

@@ -6,6 +6,7 @@ from difflib import get_close_matches
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
+from decube.apiserver.diagnosis.abilities.replacement import ADMISSION_CHECKS_MAX
 from decube.apiserver.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.kit.text import join_abbreviated
 from decube.kube import kinds, pods
@@ -28,8 +29,6 @@ _NAMES_MAX: Final = 5
 _SIMILAR_CANDIDATES_MAX: Final = 100
 _PULL_SECRET_TYPES: Final = ("kubernetes.io/dockerconfigjson", "kubernetes.io/dockercfg")
 _PROBES: Final = ("startupProbe", "livenessProbe", "readinessProbe")
-_ADMISSION_CHECKS_MAX: Final = 256
-"""Containers times limits. Admission has a thread for larger pods, but a rule cannot yield."""
 
 
 class Template(NamedTuple):
@@ -216,7 +215,7 @@ def check_admission(view: UserScopedLister, template: Template) -> Iterator[Find
 
 def _rejections(view: UserScopedLister, template: Template) -> Iterator[Finding]:
     containers = len(pods.init_and_regular_containers(template.pod["spec"]))
-    if containers > _ADMISSION_CHECKS_MAX:
+    if containers > ADMISSION_CHECKS_MAX:
         return
     namespace = DiagnosedObjectRef(kinds.NAMESPACES, "", template.namespace)
     stored = view.get(*namespace) if view.may_read(*namespace) else None
@@ -227,7 +226,7 @@ def _rejections(view: UserScopedLister, template: Template) -> Iterator[Finding]
     ranges = view.list_if_allowed(kinds.LIMIT_RANGES, template.namespace)
     limits = sum(len(item["spec"].get("limits") or ()) for item in ranges)
     has_quotas = view.list_if_allowed(kinds.RESOURCE_QUOTAS, template.namespace)
-    if not (limits or has_quotas) or containers * limits > _ADMISSION_CHECKS_MAX:
+    if not (limits or has_quotas) or containers * limits > ADMISSION_CHECKS_MAX:
         return
     pod, limit_range, violation = find_limit_range_violation(template.pod, ranges)
     if limit_range is not None:

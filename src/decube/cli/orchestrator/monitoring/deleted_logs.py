@@ -6,8 +6,8 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import quote, urlencode
 
+from decube.cli.kubernetes.options import Session, parse_one_target
 from decube.cli.options import Output
-from decube.cli.orchestrator.options import Session, parse_one_target
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.log_printer import LogPrinter
 from decube.cli.terminal.output import print_line, print_list
@@ -26,13 +26,13 @@ _PATH: Final = "/decube/v1/monitoring/deleted-pods"
 class DeletedLogOptions(NamedTuple):
     """Which logs of a deleted pod are printed. `query` has `PodLogOptions`."""
 
-    query: "Mapping[str, str]"
+    query: Mapping[str, str]
     container: str
     all_containers: bool
     has_prefix: bool
 
 
-async def find_deleted_pods(session: Session, reference: str, selector: str) -> "list[Object]":
+async def find_deleted_pods(session: Session, reference: str, selector: str) -> list[Object]:
     """Return the deleted pods of a name, TYPE/NAME or selector, the latest first."""
     path, query = f"{_PATH}/{quote(session.namespace, safe='')}", {"labelSelector": selector}
     if reference:
@@ -50,7 +50,7 @@ async def find_deleted_pods(session: Session, reference: str, selector: str) -> 
         ) from error
 
 
-async def find_failed_pods(session: Session, reference: str, selector: str = "") -> "list[Object]":
+async def find_failed_pods(session: Session, reference: str, selector: str = "") -> list[Object]:
     """Return only those that had failed, and none after an error: the caller can do without."""
     with suppress(DecubeError):
         pods = await find_deleted_pods(session, reference, selector)
@@ -58,13 +58,13 @@ async def find_failed_pods(session: Session, reference: str, selector: str = "")
     return []
 
 
-def describe_deleted_pod(pod: "Object") -> str:
+def describe_deleted_pod(pod: Object) -> str:
     """Return a phrase such as `pod web-1 was removed at ... (main exited with 1)`."""
     failure = f" ({pod['failure']})" if pod["failure"] else ""
     return escape_controls(f"pod {pod['name']} was removed at {pod['deleted']}{failure}")
 
 
-def latest_of_each_workload(pods: "list[Object]") -> "list[Object]":
+def latest_of_each_workload(pods: list[Object]) -> list[Object]:
     """Return each workload's latest pod that failed, or else its latest one."""
     chosen: dict[str, Object] = {}
     for pod in sorted(pods, key=lambda pod: not pod["failure"]):
@@ -72,7 +72,7 @@ def latest_of_each_workload(pods: "list[Object]") -> "list[Object]":
     return list(chosen.values())
 
 
-def print_deleted_pods(pods: "list[Object]", output: Output) -> None:
+def print_deleted_pods(pods: list[Object], output: Output) -> None:
     """Print a list of deleted pods."""
     if output in ("json", "yaml"):
         print_list("pods", pods, output)
@@ -88,7 +88,7 @@ def print_deleted_pods(pods: "list[Object]", output: Output) -> None:
 
 
 async def print_deleted_logs(
-    session: Session, pods: "list[Object]", options: DeletedLogOptions
+    session: Session, pods: list[Object], options: DeletedLogOptions
 ) -> None:
     """Print what is kept of pods, the oldest first. Raises `DecubeError`."""
     logs = [(pod, run) for pod in reversed(pods) for run in _select_runs(pod, options)]
@@ -107,7 +107,7 @@ async def print_deleted_logs(
         printer.end()
 
 
-def _select_runs(pod: "Object", options: DeletedLogOptions) -> "list[Object]":
+def _select_runs(pod: Object, options: DeletedLogOptions) -> list[Object]:
     """Return each selected container's run that explains the most, or the one before its last."""
     runs = pod["containers"]
     names = [options.container or runs[0]["name"]]
@@ -121,7 +121,7 @@ def _select_runs(pod: "Object", options: DeletedLogOptions) -> "list[Object]":
 
 
 async def _read_lines(
-    session: Session, pod: "Object", run: "Object", options: "Mapping[str, str]"
+    session: Session, pod: Object, run: Object, options: Mapping[str, str]
 ) -> list[str]:
     from http import HTTPStatus
 

@@ -1,22 +1,30 @@
 """The requests of `decube backups`, and the wait for an operation."""
 
-import asyncio
 import sys
-from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
-from decube.backups.types import BACKUPS_PATH, AnyOperation, OperationList, Schedule, ScheduleList
-from decube.cli.orchestrator.options import Session
-from decube.cli.terminal.progress import progress_bar
+from decube.backups.types import (
+    BACKUPS_PATH,
+    AnyOperation,
+    LastBackup,
+    LastBackupList,
+    OperationList,
+    Schedule,
+    ScheduleList,
+)
+from decube.cli.kubernetes.options import Session
+from decube.cli.operations.following import follow_operation
 from decube.cli.terminal.table import escape_controls
-from decube.client.kubernetes.errors import TRANSIENT_ERRORS
-from decube.kit.errors import NotFound, Unimplemented
+from decube.kit.errors import DecubeError, NotFound, Unimplemented
+from decube.model.operations import OperationStatus
 
 _TIMEOUT_S: Final = 60.0
 """A server may have to read the list of backups from the location first."""
-_OUTAGE_TRIES_MAX: Final = 120
 
 
 async def call(session: Session, method: str, path: str, body: object = None) -> object:
@@ -38,34 +46,51 @@ async def operation(session: Session, method: str, path: str, body: object = Non
 async def list_operations(session: Session, namespace: str) -> list[AnyOperation]:
     """Return the operations of a namespace or of all, and print the server's warnings."""
     listed = msgspec.convert(await call(session, "GET", namespace or "_"), OperationList)
-    for warning in listed.warnings:
-        print(f"warning: {escape_controls(warning)}", file=sys.stderr)
+    _print_warnings(listed.warnings)
     return listed.operations
 
 
+async def list_last_backups(session: Session, namespace: str) -> list[LastBackup]:
+    """Return the last backup of each claim of a namespace or of all, and print the warnings."""
+    listed = msgspec.convert(await call(session, "GET", f"{namespace or '_'}/last"), LastBackupList)
+    _print_warnings(listed.warnings)
+    return listed.claims
+
+
+async def start(session: Session, namespace: str) -> OperationList:
+    """Return the new restore of the custom resources that wait in a copy, if it has any."""
+    return msgspec.convert(await call(session, "POST", f"{namespace}/start"), OperationList)
+
+
 async def list_schedules(session: Session, namespace: str) -> list[Schedule]:
-    """Return the schedules of a namespace or of all."""
+    """Return the schedules of a namespace or of all, and print the server's warnings."""
     response = await call(session, "GET", f"{namespace or '_'}/schedule")
-    return msgspec.convert(response, ScheduleList).schedules
+    listed = msgspec.convert(response, ScheduleList)
+    _print_warnings(listed.warnings)
+    return listed.schedules
+
+
+async def warn_about_backups(session: Session, namespace: str) -> None:
+    """Say if the data of a namespace has no copy off its machine."""
+    with suppress(DecubeError):  # an older server, or a user who may not see backups
+        await list_schedules(session, namespace)
+
+
+def _print_warnings(warnings: list[str]) -> None:
+    for warning in warnings:
+        print(f"warning: {escape_controls(warning)}", file=sys.stderr)
 
 
 async def wait(
-    session: Session,
-    current: AnyOperation,
-    observe: Callable[[AnyOperation], None] = lambda _: None,
+    session: Session, started: AnyOperation, *, title: str = "", has_bar: bool = True
 ) -> AnyOperation:
     """Return an operation when it has ended, also after a failover. `NotFound` once deleted."""
-    path, failures = f"{current.namespace}/{current.id}?wait", 0
-    with progress_bar(f"{type(current).__name__.lower()} {current.id}", in_bytes=True) as show:
-        while current.is_active or (current.phase == "Deleting" and not current.errors):
-            observe(current)
-            show(current.done_bytes, current.total_bytes or None)
-            try:
-                current, failures = await operation(session, "GET", path), 0
-            except TRANSIENT_ERRORS as error:
-                if (failures := failures + 1) >= _OUTAGE_TRIES_MAX:
-                    command = f"decube backups show {current.id} -n {current.namespace}"
-                    error.details = {"hint": f"it may still run: see `{command}`"}
-                    raise
-                await asyncio.sleep(1)
-    return current
+    read_next = partial(operation, session, "GET", f"{started.namespace}/{started.id}?wait")
+    return await follow_operation(started, read_next, _describe, title=title, has_bar=has_bar)
+
+
+def _describe(current: AnyOperation) -> OperationStatus:
+    """Count a deletion as work that goes on until its row is gone, or it fails."""
+    status = current.status()
+    is_deleting = current.phase == "Deleting" and not current.errors
+    return replace(status, phase="Running") if is_deleting else status

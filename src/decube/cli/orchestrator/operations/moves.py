@@ -1,28 +1,32 @@
-"""Requests, follows and prints moves of volumes, for `decube volumes` and `decube drain`."""
+"""Requests, follows and prints moves of volumes, for `decube volumes`."""
 
-import sys
-from collections.abc import Sequence
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
-from decube.backups.types import AnyOperation, Move, MoveRequest
+from decube.backups.types import Move, MoveRequest
+from decube.cli.kubernetes.options import Session
 from decube.cli.orchestrator.operations import api
-from decube.cli.orchestrator.options import Session
 from decube.cli.orchestrator.volume_inventory import read_inventory
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_list
 from decube.cli.terminal.table import escape_controls
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict, DecubeError, Invalid, NotFound
+from decube.kit.tasks import run_all
 from decube.kit.text import count_of
 from decube.kube.validation.formats import dns_label_error, subdomain
 from decube.model.timestamps import rfc3339
 
 Claim = tuple[str, str]
 """A namespace and a name."""
+_QUEUED_MAX: Final = 3
+"""For each namespace, in which the server accepts only a few unfinished operations."""
 _AGE_UNITS: Final = (("day", 86400), ("hour", 3600), ("minute", 60))
 
 
@@ -77,13 +81,30 @@ async def run_moves(session: Session, plans: Sequence[Move], *, wait: bool = Tru
     return moves
 
 
+async def run_recoveries(session: Session, plans: Sequence[Move], *, wait: bool) -> list[Move]:
+    """Run all recoveries at once: the pods of one may need the volumes of another."""
+    slots = defaultdict[str, asyncio.Semaphore](lambda: asyncio.Semaphore(_QUEUED_MAX))
+
+    async def run(plan: Move) -> Move:
+        async with slots[plan.namespace]:
+            request = replace(plan.request, is_dry_run=False, backup=plan.backup)
+            try:
+                move = await _post(session, plan.namespace, request)
+            except (Conflict, Invalid, NotFound) as error:
+                return replace(plan, request=request, phase="Failed", errors=(error.message,))
+            return await _follow(session, move, has_bar=len(plans) == 1) if wait else move
+
+    return list(await run_all(*map(run, plans)))
+
+
 def describe_plan(move: Move) -> str:
     """Say in one line what a move does."""
-    text = f"{_subject(move)} from {move.source} to {move.target}"
+    text = f"{_subject(move)} {_destination(move)}"
     if move.backup_at is not None:
         text += f", with the backup of {rfc3339(move.backup_at)} ({format_age(move.backup_at)} old)"
     if empty := [volume.name for volume in move.volumes if volume.starts_empty]:
         text += f"; the backup has no files of {', '.join(empty)}"
+    text = "; ".join((text, *map(escape_controls, move.notes)))
     return f"{text}; this restarts {', '.join(move.pods)}" if move.pods else text
 
 
@@ -93,40 +114,38 @@ def print_moves(moves: Sequence[Move], output: str) -> None:
         print_list("moves", msgspec.to_builtins(moves), output)
         return
     for move in moves:
-        for line in [move.id] if output == "name" else _describe(move):
+        for line in [move.id] if output == "name" else describe_result(move):
             print_line(line)
 
 
 def require_success(moves: Sequence[Move]) -> None:
     """Raise `DecubeError` if a move has ended with anything but success."""
-    for move in moves:
-        if not move.is_active and move.phase != "Succeeded":
-            hint = "the old files are unchanged: repeat the command"
-            if move.phase == "Partial":
-                hint = f"see `decube why pod/NAME -n {move.namespace}`; the old copies stay"
-            raise DecubeError(f"{_subject(move)}: {'; '.join(move.errors)}", hint=hint)
+    if failed := [move for move in moves if not move.is_active and move.phase != "Succeeded"]:
+        hint = "the old files are unchanged: repeat the command"
+        if failed[0].phase == "Partial":
+            hint = f"see `decube why pod/NAME -n {failed[0].namespace}`; the old copies stay"
+        errors = (f"{_subject(move)}: {'; '.join(move.errors)}" for move in failed)
+        raise DecubeError("; ".join(errors), hint=hint)
 
 
 def format_age(time: datetime) -> str:
     """Return the time since then, such as "5 hours"."""
-    age_s = max(0, int((SystemClock().now() - time).total_seconds()))
+    return format_period((SystemClock().now() - time).total_seconds())
+
+
+def format_period(period_s: float, to_whole: Callable[[float], int] = int) -> str:
+    """Return a length of time in its largest suitable unit."""
+    age_s = max(0, int(period_s))
     unit, unit_s = next((pair for pair in _AGE_UNITS if age_s >= 2 * pair[1]), ("second", 1))
-    return count_of(age_s // unit_s, unit)
+    return count_of(to_whole(age_s / unit_s), unit)
 
 
 async def _post(session: Session, namespace: str, request: MoveRequest) -> Move:
     return msgspec.convert(await api.call(session, "POST", f"{namespace}/move", request), Move)
 
 
-async def _follow(session: Session, move: Move) -> Move:
-    steps = [""]
-
-    def print_step(current: AnyOperation) -> None:
-        if isinstance(current, Move) and current.step not in ("", steps[-1]):
-            steps.append(current.step)
-            print(f"{_subject(move)}: {escape_controls(current.step)}", file=sys.stderr)
-
-    ended = await api.wait(session, move, print_step)
+async def _follow(session: Session, move: Move, *, has_bar: bool = True) -> Move:
+    ended = await api.wait(session, move, title=_subject(move), has_bar=has_bar)
     return ended if isinstance(ended, Move) else move
 
 
@@ -134,14 +153,22 @@ def _subject(move: Move) -> str:
     return ", ".join(f"{move.namespace}/{volume.name}" for volume in move.volumes)
 
 
-def _describe(move: Move) -> list[str]:
+def _destination(move: Move) -> str:
+    if move.new_kind:
+        return f"to the kind {move.new_kind}"
+    return f"from {move.source} to {move.target}"
+
+
+def describe_result(move: Move) -> list[str]:
+    """Return the lines that say what a move would do, or has done."""
     if move.request.is_dry_run:
-        return [f"would {'recover' if move.backup else 'move'} {describe_plan(move)}"]
+        verb = "recover" if move.backup else "convert" if move.new_kind else "move"
+        return [f"would {verb} {describe_plan(move)}"]
     if move.is_active:
         return [f"{_subject(move)}: see `decube backups show {move.id} -n {move.namespace}`"]
     if move.phase == "Failed":
         return []
-    line = f"moved {_subject(move)} from {move.source} to {move.target}"
+    line = f"{'converted' if move.new_kind else 'moved'} {_subject(move)} {_destination(move)}"
     if move.backup_at is not None:
         line = f"recovered {_subject(move)} on {move.target}: the data is "
         line += f"{format_age(move.backup_at)} old, from the backup {move.backup}"
@@ -149,4 +176,8 @@ def _describe(move: Move) -> list[str]:
         line += f"; the pods were stopped for {move.stop_s:g} s"
     kept = () if move.is_source_deleted else move.volumes
     remove = f"the old copy stays on {move.source} until `decube volumes remove"
-    return [line, *(f"{remove} {volume.source}`" for volume in kept)]
+    return [
+        line,
+        *map(escape_controls, move.notes),
+        *(f"{remove} {volume.source}`" for volume in kept),
+    ]

@@ -12,11 +12,10 @@ compaction is tried again at the next sample.
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING, NoReturn, override
 
 import structlog
 from prometheus_client import CollectorRegistry, Counter
-from typing_extensions import override
 
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Compacted, DecubeError, NotLeader, require

@@ -95,5 +95,5 @@ async def _job_in_body(request: Request) -> str:
     content_type = headers_of(request.scope).get(b"content-type", b"").decode("latin-1")
     try:
         return _decode_job(to_utf8(await request.body(), content_type)).job
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return ""

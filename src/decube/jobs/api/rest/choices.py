@@ -34,7 +34,7 @@ class ChoicesList(msgspec.Struct, frozen=True):
 
 
 class MachineView(msgspec.Struct, frozen=True):
-    """A connected executor that a job can use, and whether the choice selects it."""
+    """An executor that a job can use, and whether the choice selects it."""
 
     name: str
     labels: dict[str, str]

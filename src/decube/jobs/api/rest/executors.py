@@ -39,6 +39,7 @@ EXECUTOR_WORK: Final = needs("update", "executors/work", name="name")
 _EXAMPLE_SESSION: Final = "0123456789abcdef01234567"
 
 ExecutorName = Annotated[str, Path("The executor's name.", schema=NON_EMPTY_STRING)]
+Absent = Annotated[bool, Query("List those that are known, but not connected, instead.")]
 SessionId = Annotated[str, Path("The id of its session.", schema=NON_EMPTY_STRING)]
 
 
@@ -102,13 +103,26 @@ class ExecutorRoutes:
         self._streams = streams
 
     @get("/api/v1/executors", needs("list", "executors"), errors=STORE_ERRORS)
-    async def list_executors(self) -> ExecutorList:
+    async def list_executors(self, *, absent: Absent = False) -> ExecutorList:
         """List the connected executors."""
-        views = [
-            executor_view_of(executor, running)
-            for executor, running in self._dispatcher.executors()
-        ]
+        if absent:
+            executors = [(executor, 0) for executor in self._dispatcher.known.absent()]
+        else:
+            executors = self._dispatcher.executors()
+        views = [executor_view_of(executor, running) for executor, running in executors]
         return ExecutorList(views, len(views))
+
+    @delete(
+        "/api/v1/executors/{name}",
+        needs("delete", "executors", name="name"),
+        errors=(409, *STORE_ERRORS),
+    )
+    async def remove_executor(self, name: ExecutorName) -> Deleted:
+        """Forget an executor that is gone, so that fan-outs no longer wait for it.
+
+        409 while it is connected. `deleted` is false if it was not known.
+        """
+        return Deleted(await self._dispatcher.known.remove(name))
 
     @post(
         "/api/v1/executors/{name}/sessions",

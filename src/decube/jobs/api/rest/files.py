@@ -26,6 +26,7 @@ from decube.serving.rest.routing import STORE_ERRORS, get, put
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
 
+    from decube.jobs.api.authorization import JobAuthorization
     from decube.jobs.artifacts.service import ArtifactService, RunFile
     from decube.serving.rest.asgi import Receive, Send
 
@@ -67,8 +68,9 @@ class ArtifactsRecorded(msgspec.Struct, frozen=True):
 class FileRoutes:
     """The handlers of the routes that send, list and read the files of runs."""
 
-    def __init__(self, artifacts: ArtifactService) -> None:
+    def __init__(self, artifacts: ArtifactService, authorization: JobAuthorization) -> None:
         self._artifacts = artifacts
+        self._authorization = authorization
 
     @put(
         "/api/v1/uploads/{sha256}/content",
@@ -118,7 +120,12 @@ class FileRoutes:
     async def download_run_file(
         self, scope: Scope, run_id: RunId, name: Annotated[str, Path("The file's name.")]
     ) -> ASGIApp:
-        """Download a result file of a run, or the part that a `Range` header selects."""
+        """Download a result file of a run, or the part that a `Range` header selects.
+
+        If the job has secrets or a ServiceAccount, the user must be allowed to run it.
+        `restrict_logs` applies too.
+        """
+        await self._authorization.authorize_files(user_of(scope), run_id)
         return self._send_file(scope, await self._artifacts.find_file(run_id, name.lstrip("/")))
 
     @get(

@@ -14,6 +14,7 @@ from msgspec import UNSET, UnsetType
 
 from decube.jobs.api.rest.authentication import JobNamespace, ListedNamespace
 from decube.jobs.definitions.step_warnings import message_warnings, step_warnings
+from decube.jobs.definitions.steps import max_running_of
 from decube.jobs.definitions.validation import VARIABLE_LENGTH_MAX
 from decube.jobs.namespaces import namespace_of, qualify
 from decube.jobs.types import (
@@ -251,12 +252,13 @@ class JobList(msgspec.Struct, frozen=True):
 def job_view_of(job: Job) -> JobView:
     """Convert a stored job to its API representation."""
     metadata = job.metadata
+    fields = msgspec.structs.asdict(job.spec)
+    # These are absent unless they are set.
+    for name in ("restrict_logs", "choose_machines", "service_account"):
+        fields[name] = fields[name] or UNSET
+    fields |= {"on_lost": job.spec.loss_policy, "max_running": max_running_of(job.spec)}
     return JobView(
-        # Released servers, to which a client may send this, reject the newer fields.
-        **msgspec.structs.asdict(job.spec)
-        | {"restrict_logs": job.spec.restrict_logs or UNSET}
-        | {"choose_machines": job.spec.choose_machines or UNSET}
-        | {"service_account": job.spec.service_account or UNSET},
+        **fields,
         name=metadata.name,
         namespace=namespace_of(metadata.name) or UNSET,
         labels=metadata.labels,
@@ -267,6 +269,16 @@ def job_view_of(job: Job) -> JobView:
         generation=metadata.generation,
         origin=job.origin or UNSET,
     )
+
+
+def _without_shown_defaults(spec: JobSpec, stored: JobSpec) -> JobSpec:
+    """Leave unset what only the view of the stored job has filled in."""
+    replace = msgspec.structs.replace
+    if stored.on_lost is None and spec.on_lost == replace(spec, on_lost=None).loss_policy:
+        spec = replace(spec, on_lost=None)
+    if stored.max_running is None and spec.max_running == max_running_of(stored):
+        spec = replace(spec, max_running=None)
+    return spec
 
 
 class JobRoutes:
@@ -386,12 +398,14 @@ class JobRoutes:
                 field="name",
             )
         condition = read_condition(scope, version, body.resource_version)
-        spec = body.spec()
         if dry_run:
             set_dry_run(scope)
         update = self._jobs.preview_update if dry_run else self._jobs.update
 
         async def write(expected: str) -> Job:
+            spec = body.spec()
+            if body.generation is not UNSET:  # It is a response that was sent back.
+                spec = _without_shown_defaults(spec, (await self._jobs.get(name)).spec)
             return await update(
                 name, spec, body.labels, resource_version=expected, author=user_of(scope)
             )

@@ -13,6 +13,7 @@ from decube.jobs.runs.history import RunQuery
 from decube.jobs.runs.states import awaited_approvals
 from decube.jobs.runs.types import Attempt, Run, RunRequest, State
 from decube.jobs.types import NO_CHOICE, MachineChoice, StoredFile
+from decube.jobs.workflows.retry_plan import PlannedStep
 from decube.jobs.workflows.time_limit import deadline_of_run
 from decube.kit.errors import Invalid
 from decube.model.names import ALL_NAMESPACES, quoted
@@ -43,6 +44,9 @@ StateFilter = Annotated[
 FromFailed = Annotated[bool, Query("Reuse the results of the steps that have succeeded.")]
 FromStep = Annotated[
     str, Query("Run this step and those after it again, and reuse the other successes.")
+]
+IdempotencyKey = Annotated[
+    str, Query("Repeating a request with this key returns the run that the first one queued.")
 ]
 Force = Annotated[bool, Query("Also cancel the steps of a workflow that have `when: always`.")]
 WaitSeconds = Annotated[
@@ -95,7 +99,7 @@ class RunView(msgspec.Struct, frozen=True, kw_only=True):
 
     `awaiting_approval` names the steps on which somebody can decide now. A workflow with a time
     limit has a `deadline` once it has started. `machines` are those that were chosen at its start.
-    A run of a job from Git has its `source` and `commit`.
+    A run of a job from Git has its `source` and `commit`. `retried_as` is its latest retry.
     """
 
     id: str
@@ -126,6 +130,7 @@ class RunView(msgspec.Struct, frozen=True, kw_only=True):
     step: str
     awaiting_approval: list[str]
     deadline: str
+    retried_as: str | UnsetType = UNSET
     source: str | UnsetType = UNSET
     commit: str | UnsetType = UNSET
     namespace: str | UnsetType = UNSET
@@ -136,6 +141,12 @@ class RunFound(msgspec.Struct, frozen=True):
     """The response with one run."""
 
     run: RunView
+
+
+class RetryPlan(msgspec.Struct, frozen=True):
+    """The steps of a retry, in the job's current definition. Only workflows have steps."""
+
+    steps: list[PlannedStep]
 
 
 class RunsQueued(msgspec.Struct, frozen=True):
@@ -174,6 +185,7 @@ def run_view_of(run: Run) -> RunView:
         scheduled_at=spec.scheduled_at,
         trigger=spec.trigger,
         retry_of=spec.retry_of,
+        retried_as=status.retried_as or UNSET,
         labels=meta.labels,
         attempts=status.attempts,
         outputs=status.outputs,
@@ -219,9 +231,7 @@ class RunRoutes:
         self._dispatcher = services.dispatcher
         self._streams = streams
 
-    @get(
-        "/api/v1/runs", needs("list", "runs"), errors=STORE_ERRORS, is_match=lambda page: page.runs
-    )
+    @get("/api/v1/runs", needs("list", "runs"), errors=STORE_ERRORS)
     async def list_runs(
         self,
         *,
@@ -330,6 +340,7 @@ class RunRoutes:
         *,
         from_failed: FromFailed = False,
         from_step: FromStep = "",
+        idempotency_key: IdempotencyKey = "",
     ) -> RunFound:
         """Retry a finished run, as a new run.
 
@@ -337,10 +348,32 @@ class RunRoutes:
         also needs the permission to read it, and its files if the new run gets any.
         """
         run = await self._workflows.retry(
-            run_id, user_of(scope), is_from_failed=from_failed, from_step=from_step
+            run_id,
+            user_of(scope),
+            is_from_failed=from_failed,
+            from_step=from_step,
+            idempotency_key=idempotency_key,
         )
         set_object(scope, run.metadata.name)
         return RunFound(self._to_run_view(run))
+
+    @get("/api/v1/runs/{id}/retry-plan", needs("create", "runs"), errors=(404, 409, *STORE_ERRORS))
+    async def plan_run_retry(
+        self,
+        scope: Scope,
+        run_id: RunId,
+        *,
+        from_failed: FromFailed = False,
+        from_step: FromStep = "",
+    ) -> RetryPlan:
+        """Say what a retry would reuse, and what it would run again.
+
+        It fails as that retry would, and changes nothing.
+        """
+        steps = await self._workflows.plan_retry(
+            run_id, user_of(scope), is_from_failed=from_failed, from_step=from_step
+        )
+        return RetryPlan(steps)
 
     def _to_run_view(self, run: Run) -> RunView:
         return run_view_of(self._dispatcher.with_pending_reason(run))

@@ -9,7 +9,7 @@ import msgspec
 from msgspec import UNSET, UnsetType
 
 from decube.jobs.api.rest.authentication import JobNamespace, ListedNamespace
-from decube.jobs.api.rest.runs import choice_view_of
+from decube.jobs.api.rest.runs import IdempotencyKey, choice_view_of
 from decube.jobs.namespaces import namespace_of, qualify
 from decube.jobs.schedules.recurrence import cron_step_warnings
 from decube.jobs.schedules.service import ScheduleChange, ScheduleService
@@ -137,7 +137,7 @@ def schedule_view_of(schedule: Schedule, upcoming: list[str]) -> ScheduleView:
         overlap=spec.overlap,
         catch_up_seconds=spec.catch_up_seconds,
         machines=choice_view_of(spec.machines),
-        paused=spec.paused,
+        paused=spec.is_paused,
         user=spec.user,
         next=upcoming,
         last_time=status.last_time,
@@ -179,7 +179,7 @@ class ScheduleRoutes:
             if len(views) * count % _TIMES_PER_YIELD < count:
                 await asyncio.sleep(0)
             spec = schedule.spec
-            if (timing := (spec.cron, spec.at, spec.time_zone, spec.paused)) not in times:
+            if (timing := (spec.cron, spec.at, spec.time_zone, spec.is_paused)) not in times:
                 times[timing] = format_times(self._schedules.next_times(schedule, count, next_days))
             views.append(schedule_view_of(schedule, times[timing]))
         return ScheduleList(
@@ -265,13 +265,19 @@ class ScheduleRoutes:
         errors=(404, 409, *STORE_ERRORS),
     )
     async def trigger_schedule(
-        self, scope: Scope, name: ScheduleName, namespace: JobNamespace = ""
+        self,
+        scope: Scope,
+        name: ScheduleName,
+        namespace: JobNamespace = "",
+        idempotency_key: IdempotencyKey = "",
     ) -> ScheduleTriggered:
         """Start a run of a schedule now.
 
         `overlap` applies: by default, only if no earlier run is unfinished.
         """
-        run_id = await self._schedules.trigger(qualify(namespace, name), user_of(scope))
+        run_id = await self._schedules.trigger(
+            qualify(namespace, name), user_of(scope), idempotency_key
+        )
         set_object(scope, run_id)
         return ScheduleTriggered(run_id)
 

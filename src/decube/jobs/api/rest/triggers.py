@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 _DELIVERIES: Final = "/api/v1/triggers/{name}/deliveries"
 _TEAM_DELIVERIES: Final = "/api/v1/namespaces/{namespace}/triggers/{name}/deliveries"
-"""Not a query parameter: the route ignores those, also on released servers."""
+"""Not a query parameter: the route ignores those."""
 _DELIVER: Final = Permission("create", "triggers/deliveries")
 _UPDATE: Final = needs("update", "triggers", name="name")
 _WRITE_ERRORS: Final = (404, 409, *STORE_ERRORS)

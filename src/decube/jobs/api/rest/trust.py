@@ -7,10 +7,9 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 
 from decube.jobs.api.rest.executors import EXECUTOR_WORK, ExecutorName
-from decube.keyring.phases import EXECUTOR_CONFIRMATIONS, Confirmation
-from decube.model.recovery import decode_object
+from decube.keyring.confirmations import CONFIRMATIONS
+from decube.keyring.phases import Confirmation
 from decube.serving.rest.routing import STORE_ERRORS, post
-from decube.store.types import KeyRange, Put, RangeRequest, Txn
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
@@ -41,10 +40,13 @@ class TrustRoutes:
         self, name: ExecutorName, body: TrustConfirmation
     ) -> TrustConfirmation:
         """Confirm that an executor trusts the old and the new CA of a rotation."""
-        key = EXECUTOR_CONFIRMATIONS + name.encode()
-        stored = (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs
-        # The time of the first confirmation says which runs have only the old CA.
-        if not stored or decode_object(stored[0].value).get("generation") != body.generation:
-            row = msgspec.json.encode(Confirmation(body.generation, self._clock.unix_s()))
-            await self._store.txn(Txn(success=(Put(key, row),)))
+
+        def confirm(stored: Confirmation) -> Confirmation:
+            # The time of the first confirmation says which runs have only the old CA.
+            if stored.generation == body.generation:
+                return stored
+            return Confirmation(body.generation, self._clock.unix_s())
+
+        row = CONFIRMATIONS.row(name)
+        await row.update(self._store, confirm, default=Confirmation(), repairs=True)
         return body

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import asyncio
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
@@ -36,7 +36,6 @@ if TYPE_CHECKING:
     from decube.model.names import Name
     from decube.objects.codec import UnreadableRows
 
-    T = TypeVar("T")
 
 _INSTANCE: Final = "octavius"
 _REGISTRATION: Final = Registration(
@@ -124,7 +123,7 @@ class OctaviusExecutors:
                     reason="its executor reported no end in time",
                 )
 
-    async def _call_in_session(self, name: Name, action: Callable[[str], Awaitable[T]]) -> T:
+    async def _call_in_session[T](self, name: Name, action: Callable[[str], Awaitable[T]]) -> T:
         """Call a function with an executor's session id; retry in a new session if it expired."""
         session = await self._get_or_open_session(name, expired="")
         try:

@@ -7,7 +7,7 @@ plain text.
 from __future__ import annotations
 
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 from msgspec.structs import replace
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
 _STATUSES: Final = {"PENDING": "CREATED", "ASSIGNED": "CREATED", "SUCCEEDED": "SUCCEEDED"}
 _STARTED, _FAILED = "POD_READY", "FAILED"
 _STRING_FIELDS: Final = ("description", "image_name", "author", "contributors", "organization")
-T = TypeVar("T")
 _TEXT_HEADERS: Final = ((b"content-type", b"text/plain; charset=utf-8"),)
 
 
@@ -166,7 +165,7 @@ def json_response(status: int, content: object) -> Response:
     return Response(status, msgspec.json.encode(content))
 
 
-def decode_body(kind: type[T], body: bytes, message: str) -> T:
+def decode_body[T](kind: type[T], body: bytes, message: str) -> T:
     """Decode a JSON body, treating null as absent.
 
     Raises `Invalid` with `message`, which is Proctor's error message for the route.

@@ -27,7 +27,7 @@ from decube.jobs.namespaces import GLOBAL, qualify
 from decube.jobs.runs.types import Run, RunRequest
 from decube.jobs.types import JobSpec
 from decube.kit.errors import DecubeError, Invalid, NotFound
-from decube.model.run_logs import missing_log_error
+from decube.model.runs import missing_log_error
 from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
 from decube.serving.rest.routing import RestStreams, delete, get, post
@@ -100,7 +100,7 @@ class ProctorRoutes:
             return text_response(BAD_REQUEST, NOT_A_NUMBER)
         try:
             return json_response(OK, execution_of(await self._services.runs.get(run_id)))
-        except (Invalid, NotFound):
+        except Invalid, NotFound:
             return text_response(NOT_FOUND, "Execution context not Found")
 
     @proctor_get("/jobs/execute/{id}/status", needs("get", "runs", name="id"))
@@ -109,7 +109,7 @@ class ProctorRoutes:
         self._user_of(scope)
         try:
             run = await self._services.runs.get(scope["path_params"]["id"])
-        except (Invalid, NotFound):
+        except Invalid, NotFound:
             return text_response(NOT_FOUND)
         status = execution_of(run).status
         return text_response(OK, status if status in ("SUCCEEDED", "FAILED") else "WAITING")
@@ -128,7 +128,7 @@ class ProctorRoutes:
         try:
             await self._services.authorization.authorize_log(user, run_id)
             selected = await self._services.logs.reader.select(run_id)
-        except (Invalid, NotFound):
+        except Invalid, NotFound:
             return self._close_socket(f"No execution context found with id {run_id[:20]}")
         if await self._services.logs.reader.is_missing(selected):
             return self._close_socket(missing_log_error(run_id).message)

@@ -78,7 +78,7 @@ class ProctorScheduleRoutes:
         receivers = _validate_schedule(requested)
         try:
             job = await self._services.jobs.get(qualify(GLOBAL, requested.job_name))
-        except (Invalid, NotFound):
+        except Invalid, NotFound:
             return self._text_response(NOT_FOUND, "Metadata not found")
         arguments = requested.args
         change = ScheduleChange(job=requested.job_name, cron=requested.cron, arguments=arguments)
@@ -100,7 +100,7 @@ class ProctorScheduleRoutes:
         views = [
             self._to_response_body(schedule)
             async for schedule in self._schedules.scan()
-            if schedule.metadata.name.isdigit() and not schedule.spec.paused
+            if schedule.metadata.name.isdigit() and not schedule.spec.is_paused
         ]
         return json_response(OK, views) if views else self._text_response(NO_CONTENT)
 
@@ -111,7 +111,7 @@ class ProctorScheduleRoutes:
             return self._text_response(BAD_REQUEST, NOT_A_NUMBER)
         try:
             return json_response(OK, self._to_response_body(await self._schedules.get(name)))
-        except (Invalid, NotFound):
+        except Invalid, NotFound:
             return self._text_response(NOT_FOUND, "Schedule list is not found")
 
     async def remove(self, scope: Scope, name: str) -> ASGIApp:
@@ -170,7 +170,7 @@ def _to_proctor_schedule(schedule: Schedule) -> ProctorSchedule:
         notification_emails=",".join(receiver.to for receiver in spec.notify),
         user_email=spec.user,
         group=meta.annotations.get(_GROUP, ""),
-        enabled=not spec.paused,
+        enabled=not spec.is_paused,
         created_at=meta.creation_timestamp,
         updated_at=meta.update_timestamp,
     )

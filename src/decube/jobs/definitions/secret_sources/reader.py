@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.jobs.definitions.arguments import VALUE_BYTES_MAX
 from decube.jobs.definitions.secret_sources.vault import TIMEOUT_S, VaultUnavailable
 from decube.jobs.namespaces import beside, namespace_of
-from decube.kit.errors import Invalid, NotFound, Unavailable
+from decube.kit.errors import Denied, Invalid, NotFound, Unavailable
 from decube.model.names import quoted
 
 if TYPE_CHECKING:
@@ -29,11 +29,15 @@ _BATCH_S_MAX: Final = TIMEOUT_S
 
 
 class SecretSources(NamedTuple):
-    """The sources of a server. `kubernetes` returns a Secret's data by namespace and name."""
+    """The sources of a server. `kubernetes` returns a Secret's data by namespace and name.
+
+    `require_trust` raises `Denied` if a namespace's paths in Vault are an earlier one's.
+    """
 
     shared: SharedSecretService
     kubernetes: KubernetesSecrets
     vault: VaultClient
+    require_trust: Callable[[str], Awaitable[None]]
     clock: Clock
 
 
@@ -51,7 +55,7 @@ class SecretReader:
         subject = f"cannot get secret {secret.name} from {secret.source}"
         try:
             return _validated(await self._read(job, secret))
-        except (NotFound, Invalid) as error:
+        except (NotFound, Invalid, Denied) as error:
             raise NotFound(f"{subject}: {error.message}") from error
         except VaultUnavailable as error:
             raise VaultUnavailable(f"{subject}: {error.message}") from error
@@ -83,6 +87,7 @@ class SecretReader:
             raise self._vault_outage
         if self._vault_time_s > _BATCH_S_MAX:
             raise Unavailable("Vault is slow, so the run waits for its turn")
+        await self._sources.require_trust(namespace)
         clock = self._sources.clock
         started_s = clock.monotonic_s()
         try:

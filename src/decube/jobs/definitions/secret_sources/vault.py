@@ -11,7 +11,7 @@ import asyncio
 import ssl
 from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -30,7 +30,6 @@ TIMEOUT_S: Final = 5.0
 _TRIES_MAX: Final = 3
 _BACKOFF: Final = BackoffPolicy(initial_s=0.1, max_s=0.5)
 _RESPONSE_BYTES_MAX: Final = 2 << 20
-_T = TypeVar("_T")
 Fields = dict[str, msgspec.Raw]
 
 
@@ -38,8 +37,8 @@ class VaultUnavailable(Unavailable):
     """Vault cannot be used now, whatever the path is."""
 
 
-class _Data(msgspec.Struct, Generic[_T]):
-    data: _T
+class _Data[T](msgspec.Struct):
+    data: T
 
 
 class _Mount(msgspec.Struct):
@@ -85,7 +84,7 @@ class VaultClient:
             return {key: _text_of(raw) for key, raw in fields.items() if bytes(raw) != b"null"}
         except TimeoutError as error:
             raise VaultUnavailable(f"Vault did not respond in {TIMEOUT_S:g} s") from error
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             raise NotFound("the response is not that of Vault's KV API") from None
 
     async def _read_with_retries(self, path: str) -> Fields:

@@ -8,13 +8,13 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from decube.containers.client import ContainerRuntime
-from decube.containers.containerd_paths import locate_containerd
-from decube.containers.image_names import pull_failure_reason
-from decube.containers.logs import LogFile, LogPipe, LogWatch, LogWatcher, unlink_log_pipe
-from decube.containers.processes import terminate_processes
-from decube.containers.registries.puller import ImagePuller
-from decube.containers.types import (
+from decube.cri.client import ContainerRuntime
+from decube.cri.containerd_paths import locate_containerd
+from decube.cri.image_names import pull_failure_reason
+from decube.cri.logs import LogFile, LogPipe, LogWatch, LogWatcher, unlink_log_pipe
+from decube.cri.processes import terminate_processes
+from decube.cri.registries.puller import ImagePuller
+from decube.cri.types import (
     ContainerConfig,
     ContainerExit,
     Mount,
@@ -240,7 +240,10 @@ class ContainerdPod:
             raise Internal("the result of the container is not known")
         limit = self._request["memory_bytes"]
         reason = f"it used more than its limit of {limit} bytes of memory"
-        return self._exit.code, reason if self._exit.is_out_of_memory else self._exit.message
+        reasons = [reason if self._exit.is_out_of_memory else self._exit.message]
+        if self._pipe is not None and self._pipe.may_have_lost_end(self._exit.finished_at_ns):
+            reasons.append("its log may lack its end: containerd was seconds behind at the exit")
+        return self._exit.code, "; ".join(filter(None, reasons))
 
     async def stop(self, grace_s: float) -> None:
         """Stop all processes of the container. An image's `STOPSIGNAL` goes only to its command."""
@@ -253,7 +256,7 @@ class ContainerdPod:
     async def _has_default_stop_signal(self) -> bool:
         try:
             name = await self._runtime.images.stop_signal(self._request["image"])
-        except (DecubeError, ValueError):
+        except DecubeError, ValueError:
             return False  # the runtime knows the signal
         return name.upper() in _SIGTERM_NAMES
 

@@ -4,20 +4,29 @@ The environment is in a Secret, so users who may read pods do not see it. If no 
 the Job and the Secret, the cluster does: by `ttlSecondsAfterFinished` and an owner reference.
 
 A pod shares no directory with its executor. So it has no inputs and results, its secret files are a
-volume of that Secret, and its outputs are its termination message.
+volume of that Secret, and its outputs are a termination message; see `kubernetes_outputs`.
 """
 
 from __future__ import annotations
 
+from base64 import b64encode
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.jobs.executor.runtimes.interface import EXCHANGE, OUTPUTS
 from decube.jobs.executor.runtimes.kubernetes_api import NamespaceClient, PodLogFollower
 from decube.jobs.executor.runtimes.kubernetes_command import command_for_kubelet, reference_warnings
+from decube.jobs.executor.runtimes.kubernetes_outputs import (
+    MESSAGE_BYTES_MAX,
+    PATTERNS_KEY,
+    SIDECAR,
+    TOO_LARGE_EXIT_CODE,
+    MaskedOutputs,
+)
 from decube.jobs.executor.supervisor.secret_files import POD_PATH, file_contents
 from decube.kit.backoff import Backoff
 from decube.kit.errors import Conflict, DecubeError, Denied, Internal, NotFound, Unavailable
+from decube.model.labels import LOG_SECRET_LABEL
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -31,8 +40,9 @@ _TTL_AFTER_FINISHED_S: Final = 3600
 _DEADLINE_MARGIN_S: Final = 300
 _CONTAINER: Final = "job"
 _GRACE_S: Final = 10
-_MESSAGE_BYTES_MAX: Final = 4096
-"""The kubelet cuts a termination message to this size."""
+_TOO_LARGE: Final = f"on Kubernetes, $DECUBE_OUTPUTS must be below {MESSAGE_BYTES_MAX} bytes"
+_NO_SIDECAR: Final = "on Kubernetes, masking outputs needs /bin/sh and sleep in the image"
+_SIDECAR_TRIES_MAX: Final = 20
 _REMOVE_TRIES_MAX: Final = 20
 _LOG_TRIES_MAX: Final = 8
 # A pod in these states never starts. The first failure of a pull can be temporary.
@@ -93,6 +103,9 @@ class KubernetesJob:
     def __init__(self, backend: KubernetesBackend, request: StartRequest, outputs: Path) -> None:
         self._outputs = outputs
         self._message_path = request["environment"].get("DECUBE_OUTPUTS")
+        self._masked: MaskedOutputs | None = None
+        if self._message_path and request["secrets"]:
+            self._masked = MaskedOutputs(self._message_path, request["secrets"])
         self._backend = backend
         self._cluster = backend.cluster
         self._request = request
@@ -106,10 +119,12 @@ class KubernetesJob:
         self._note = note
         for warning in reference_warnings(self._request["command"], self._request["environment"]):
             note(warning)
-        secret = {
+        secret: Json = {
             "metadata": {"name": self._name, "labels": {_OWNER_LABEL: self._backend.owner}},
             "stringData": self._request["environment"],
         }
+        if self._masked is not None:
+            secret["data"] = {PATTERNS_KEY: b64encode(self._masked.patterns()).decode()}
         with suppress(Conflict):  # the response to an earlier request was lost
             await self._cluster.request("POST", self._cluster.path("secrets"), secret)
 
@@ -134,7 +149,7 @@ class KubernetesJob:
         }
         if request["command"]:
             container["command"] = command_for_kubelet(request["command"])
-        if self._message_path:
+        if self._message_path and self._masked is None:
             container["terminationMessagePath"] = self._message_path
         pod: Json = {
             "restartPolicy": "Never",
@@ -162,8 +177,12 @@ class KubernetesJob:
                 "capabilities": {"drop": ["NET_RAW"]},
                 "seccompProfile": {"type": "RuntimeDefault"},
             }
+        if self._masked is not None:
+            self._masked.add_to(pod, self._name)
+        # The kubelet writes the log, so nothing masks it there.
+        private_log = {LOG_SECRET_LABEL: self._name} if request["secrets"] else {}
         metadata: Json = {
-            "labels": {_OWNER_LABEL: self._backend.owner, _JOB_LABEL: self._name},
+            "labels": {_OWNER_LABEL: self._backend.owner, _JOB_LABEL: self._name} | private_log,
             "annotations": settings.annotations,
         }
         spec: Json = {
@@ -197,7 +216,10 @@ class KubernetesJob:
         """Wait until the container has started. Raises `Internal` if it never will."""
         backoff, noted = Backoff(), ""
         while not self._has_pod_ended() and "running" not in self._state():
-            waiting = self._state().get("waiting", {})
+            sidecar = self._status_of(SIDECAR)
+            if "terminated" in sidecar.get("lastState", {}) | sidecar.get("state", {}):
+                raise Internal(_NO_SIDECAR)
+            waiting = sidecar.get("state", {}).get("waiting") or self._state().get("waiting", {})
             reason = waiting.get("reason", "")
             message = (
                 f"{reason}: {waiting.get('message', '')}"
@@ -223,12 +245,16 @@ class KubernetesJob:
             self._is_deleted = bool(self._pod) and not pods["items"]
             self._pod = (pods["items"] or [self._pod])[0]
 
-    def _state(self) -> Json:
-        """Return the state of the container: `waiting`, `running` or `terminated`."""
-        containers = self._pod.get("status", {}).get("containerStatuses") or ()
+    def _state(self, name: str = _CONTAINER) -> Json:
+        """Return the state of a container: `waiting`, `running` or `terminated`."""
+        state: Json = self._status_of(name).get("state", {})
+        return state
+
+    def _status_of(self, name: str) -> Json:
+        field = "initContainerStatuses" if name == SIDECAR else "containerStatuses"
+        containers = self._pod.get("status", {}).get(field) or ()
         # A webhook can inject other containers.
-        own = (container for container in containers if container["name"] == _CONTAINER)
-        return next((container.get("state", {}) for container in own), {})
+        return next((container for container in containers if container["name"] == name), {})
 
     def _has_pod_ended(self) -> bool:
         is_failed = self._pod.get("status", {}).get("phase") == "Failed"
@@ -251,11 +277,27 @@ class KubernetesJob:
         # With another reason the container has not run, and the message is the kubelet's.
         if not self._message_path or terminated.get("reason") not in ("Completed", "Error"):
             return terminated["exitCode"], message
-        if len(message.encode()) >= _MESSAGE_BYTES_MAX:
-            reason = f"on Kubernetes, $DECUBE_OUTPUTS must be below {_MESSAGE_BYTES_MAX} bytes"
-            return terminated["exitCode"] or None, reason
-        self._outputs.write_bytes(message.encode())
+        if problem := await self._save_outputs(message):
+            return terminated["exitCode"] or None, problem
         return terminated["exitCode"], ""
+
+    async def _save_outputs(self, message: str) -> str:
+        """Write the outputs in the job's message, or in its sidecar's. Return a problem, or ""."""
+        if self._masked is not None:
+            backoff = Backoff()
+            while not (terminated := self._state(SIDECAR).get("terminated")):
+                if self._is_deleted or backoff.failures > _SIDECAR_TRIES_MAX:
+                    return "its pod has not returned the outputs"
+                await backoff.pause()
+                await self._refresh_pod()
+            if code := terminated["exitCode"]:
+                problem = f"masking its outputs has failed with the exit code {code}"
+                return _TOO_LARGE if code == TOO_LARGE_EXIT_CODE else problem
+            message = terminated.get("message", "")
+        if len(content := message.encode()) >= MESSAGE_BYTES_MAX:
+            return _TOO_LARGE
+        self._outputs.write_bytes(self._masked.restore(content) if self._masked else content)
+        return ""
 
     async def stop(self, grace_s: float) -> None:
         """Stop the pod: by `activeDeadlineSeconds`, which keeps the exit code, or by deletion."""

@@ -95,7 +95,7 @@ def _raise_for_status(response: Response) -> None:
     if response.status >= HTTPStatus.BAD_REQUEST:
         try:
             message = str(json.loads(response.body)["message"])
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             message = f"the cluster responded with status {response.status}"
         raise _ERRORS_BY_STATUS.get(response.status, Unavailable)(message)
 
@@ -124,5 +124,5 @@ class PodLogFollower:
                         yield chunk
         except Unavailable as error:
             self.problem = error.message
-        except (NotFound, Invalid):  # the pod was deleted, or its container did not start
+        except NotFound, Invalid:  # the pod was deleted, or its container did not start
             return

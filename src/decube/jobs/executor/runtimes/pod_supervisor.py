@@ -16,7 +16,6 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from decube.containers.types import REGISTRIES_FILE
 from decube.jobs.executor.supervisor.attempts import AttemptTable
 from decube.jobs.executor.supervisor.job import JobFiles, LeaseDeadlines, SupervisedJob
 from decube.jobs.executor.supervisor.protocol import READY, ExecutorConnection
@@ -69,8 +68,7 @@ def _create_backend(name: str, instance: str, settings: dict[str, Any]) -> PodBa
         return kubernetes.KubernetesBackend(kubernetes.KubernetesSettings(**settings), instance)
     from decube.jobs.executor.runtimes.containerd import ContainerdBackend  # noqa: PLC0415
 
-    # An executor of the previous release, which may still run, does not send it.
-    registries = Path(settings.get("registries", REGISTRIES_FILE))
+    registries = Path(settings["registries"])
     uses_host_network = settings["network"] == "host"
     return ContainerdBackend(
         Path(settings["socket"]), registries, instance, uses_host_network=uses_host_network

@@ -38,7 +38,7 @@ from decube.kit.tasks import wait_at_most
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
-    from decube.jobs.executor.isolation import Sandboxes
+    from decube.jobs.executor.isolation import AttemptGroups, JobIsolation, Sandboxes
     from decube.jobs.executor.options import ClusterOptions, NetworkName
     from decube.jobs.executor.supervisor.protocol import (
         AttemptResult,
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from decube.jobs.protocol import Assignment
     from decube.jobs.types import Task
 LOG_BYTES_MAX_DEFAULT: Final = 100 << 20
-"""For the assignments of older servers, which do not send their limit."""
+"""For an assignment without a limit."""
 _CONNECT_ATTEMPTS: Final = 5
 _CLOSE_S_MAX: Final = 2.0
 _STDERR: Final = 2
@@ -63,11 +63,17 @@ _log = structlog.get_logger("decube.executor")
 
 
 def process_runtime(
-    directory: Path, user: JobUser | None, sandboxes: Sandboxes | None = None
+    directory: Path,
+    user: JobUser | None,
+    sandboxes: Sandboxes | None = None,
+    groups: AttemptGroups | None = None,
+    isolation: JobIsolation | None = None,
 ) -> SupervisedRuntime:
     """Return the runtime `process`, which runs commands as a user, and those of teams confined."""
     program, base = _process_supervisor_command(user), base_environment(user)
-    return SupervisedRuntime(directory, program, base, _missing_command_error, sandboxes)
+    runtime = SupervisedRuntime(directory, program, base, _unsupported_image_error, sandboxes)
+    runtime.groups, runtime.isolation = groups, isolation
+    return runtime
 
 
 def containerd_runtime(
@@ -106,6 +112,8 @@ class SupervisedRuntime:
         problem: Callable[[Task], str],
         sandboxes: Sandboxes | None = None,
     ) -> None:
+        self.groups: AttemptGroups | None = None
+        self.isolation: JobIsolation | None = None
         self._sandboxes = sandboxes
         self._directory = directory
         self._program = program
@@ -206,19 +214,21 @@ class SupervisedRuntime:
         }
         if assignment.scripts and task.command:  # an entry point expects its image's directory
             request["directory"] = assignment.environment[SCRIPTS_VARIABLE]
-        if namespace_of(assignment.job) and (problem := self._confine(request, assignment)):
+        if problem := self._confine(request, assignment) or self._protect(request, assignment):
             self._fail_attempt(attempt, problem)
         else:
             self._send_command(attempt, {"do": "start", "with": request})
 
     def _confine(self, request: StartRequest, assignment: Assignment) -> str:
         """Add the isolation of a team's job to its request. Return why that fails, or ""."""
+        if not (namespace := namespace_of(assignment.job)):
+            return ""
         if self._connection is not None and not self._connection.isolates:
             return (
                 "the executor's supervisor is of an earlier release, which cannot isolate "
                 "namespaces: restart the executor while no job runs"
             )
-        request["namespace"] = namespace = namespace_of(assignment.job)
+        request["namespace"] = namespace
         if self._sandboxes is not None:
             try:
                 sandbox = self._sandboxes.of(namespace, assignment.namespace_uid)
@@ -229,6 +239,18 @@ class SupervisedRuntime:
             request["environment"] = self._base | login | assignment.environment
             request["sandbox"] = sandbox
         return ""
+
+    def _protect(self, request: StartRequest, assignment: Assignment) -> str:
+        """Add what hides a job's secrets to its request. Return why that fails, or ""."""
+        try:
+            # An older supervisor ignores the group, and opens the directory again.
+            if self.groups and (group := self.groups.protect(request["id"], assignment)):
+                request["group"] = group
+        except OSError as error:
+            return f"the executor cannot start a job: {system_reason(error)}"
+        if self.isolation is None or "sandbox" in request:
+            return ""
+        return self.isolation.confine(request, assignment)
 
     def _secret_files_problem(self, assignment: Assignment) -> str:
         if not all(name.isidentifier() for name in assignment.secret_files):
@@ -265,8 +287,10 @@ class SupervisedRuntime:
             await connection.close()
 
 
-def _missing_command_error(task: Task) -> str:
-    return "" if task.command else "the job has no command, and this executor runs no images"
+def _unsupported_image_error(task: Task) -> str:
+    if task.image_name:
+        return "the job has an image, and this executor runs no images"
+    return "" if task.command else "the job has no command"
 
 
 def base_environment(user: JobUser | None) -> dict[str, str]:
@@ -397,7 +421,7 @@ def _connect_or_start_supervisor(directory: Path, program: SupervisorCommand) ->
     path = directory / _SOCKET
     try:
         return _connect_unix_socket(path)
-    except (FileNotFoundError, ConnectionRefusedError):
+    except FileNotFoundError, ConnectionRefusedError:
         _start_supervisor(path, program)
         return _connect_unix_socket(path)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import math
 import os
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from decube.jobs.executor.supervisor.directories import DirectoryCleaner, RunDirectory
 from decube.jobs.executor.supervisor.job import JobFiles, LeaseDeadlines, SupervisedJob
@@ -26,10 +26,9 @@ if TYPE_CHECKING:
 
 SPOOL_BYTES_MAX: Final = 2 << 30
 _FLUSH_INTERVAL_S: Final = 1.0
-JobT = TypeVar("JobT", bound=SupervisedJob)
 
 
-class AttemptTable(Generic[JobT]):
+class AttemptTable[JobT: SupervisedJob]:
     """Tracks the supervisor's jobs, enforces their deadlines, and collects events for the executor.
 
     `events` and `changed` (the attempts whose logs grew) are not yet sent to the executor. `owner`

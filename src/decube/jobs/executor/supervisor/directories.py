@@ -17,7 +17,6 @@ import stat
 import sys
 from typing import TYPE_CHECKING, Final
 
-from decube.jobs.executor.supervisor.sandbox import SANDBOX
 from decube.jobs.executor.supervisor.secret_files import SECRETS
 from decube.kit.boot_clock import timestamp
 
@@ -143,9 +142,8 @@ class DirectoryCleaner:
 
 
 def _create_passable_directory(path: Path) -> None:
-    with contextlib.suppress(FileExistsError):
+    with contextlib.suppress(FileExistsError):  # An existing one can be closed to other jobs.
         path.mkdir(mode=0o711)
-    if not path.joinpath(SANDBOX).exists():  # which has closed it to other users
         path.chmod(0o711)  # whatever the umask is, another user must reach `work`
 
 

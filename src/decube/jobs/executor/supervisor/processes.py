@@ -79,6 +79,8 @@ class ProcessTable(AttemptTable[ProcessJob]):
         user, sandbox = self._user, request.get("sandbox")
         if sandbox is not None:
             user = JobUser(sandbox["uid"], sandbox["uid"], ())
+        if user is not None and (group := request.get("group")):
+            user = JobUser(user.uid, group, tuple({user.gid, *user.groups}))
         if not os.path.isdir(environment.get("HOME", "")):  # noqa: PTH112 - hot path
             environment["HOME"] = work  # users such as `nobody` have no home
         if request["memory_bytes"] or request["cpus"]:
@@ -86,7 +88,8 @@ class ProcessTable(AttemptTable[ProcessJob]):
         cgroup = "" if job.cgroup is None else str(job.cgroup.path)
         output, job_output = os.pipe()
         try:
-            options = SpawnOptions(directory, job_output, user, cgroup, sandbox, work)
+            mounts = request.get("mounts")
+            options = SpawnOptions(directory, job_output, user, cgroup, sandbox, work, mounts)
             pid = spawn(request["command"], environment, options)
         except BaseException:
             os.close(output)

@@ -45,11 +45,19 @@ class Sandbox(TypedDict):
     hidden: list[str]
 
 
+class PrivateMounts(TypedDict):
+    """The mounts of a job that keeps its user: the files that it must not read, and its `/tmp`."""
+
+    hidden: list[str]
+    has_own_temporary_files: bool
+
+
 class StartRequest(TypedDict):
     """The executor's command to the supervisor to start a job. A limit of 0 means none.
 
-    The runtime `process` ignores `image`. The variables in `secret_files` are passed as files.
-    Only a team's job has a `namespace`, and as a process also a `sandbox`.
+    The runtime `process` gets no `image`. The variables in `secret_files` are passed as files.
+    Only a team's job has a `namespace`, and as a process also a `sandbox`. A `group` becomes the
+    primary one of a process, which keeps all groups of its user. Others can have `mounts`.
     `directory` replaces the empty working directory, or that of the image.
     """
 
@@ -67,6 +75,8 @@ class StartRequest(TypedDict):
     secret_files: NotRequired[list[str]]
     namespace: NotRequired[str]
     sandbox: NotRequired[Sandbox]
+    group: NotRequired[int]
+    mounts: NotRequired[PrivateMounts]
 
 
 class AttemptResult(TypedDict):

@@ -52,7 +52,7 @@ class AttemptSlot:
             # The file is not truncated, so later lines are remnants of longer results.
             line = self._result.read_bytes().partition(b"\n")[0]
             result = cast("AttemptResult", json.loads(line)) if line else None
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             result = None
         self.attempt = result["id"] if result else ""
         return result

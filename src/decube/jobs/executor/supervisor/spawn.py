@@ -1,8 +1,8 @@
 """Spawns a command in its own session, with its own directory, user and cgroup.
 
 `subprocess` uses `vfork`, which does not copy the supervisor's memory and so takes a fraction of
-the time of a fork. Only a fork can change the user or the cgroup. `os.posix_spawn` cannot start a
-session in builds of Python for an old glibc.
+the time of a fork. Only a fork can change the user, cgroup or mounts. `os.posix_spawn` cannot
+start a session in builds of Python for an old glibc.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
-from decube.jobs.executor.supervisor.sandbox import enter_sandbox
+from decube.jobs.executor.supervisor.sandbox import enter_private_mounts, enter_sandbox
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.jobs.executor.supervisor.protocol import Sandbox
+    from decube.jobs.executor.supervisor.protocol import PrivateMounts, Sandbox
 
 PATH_DEFAULT: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _SHELL: Final = "/bin/sh"
@@ -52,12 +52,13 @@ class SpawnOptions(NamedTuple):
     cgroup: str = ""
     sandbox: Sandbox | None = None
     work: str = ""
-    """The attempt's own directory `work`, around which the sandbox is built."""
+    """The attempt's own directory `work`, around which the sandbox or the mounts are built."""
+    mounts: PrivateMounts | None = None
 
 
 def spawn(command: list[str], environment: Mapping[str, str], options: SpawnOptions) -> int:
     """Start a command and return its pid. Raises `OSError` and `ValueError` if it cannot run."""
-    if options.user is not None or options.cgroup:
+    if options.user is not None or options.cgroup or options.mounts is not None:
         return _fork_and_exec(command, environment, options)
     try:
         process = subprocess.Popen(  # noqa: S603 - the job's command
@@ -124,11 +125,14 @@ def _exec_in_child(
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
         os.dup2(options.output, 1)
         os.dup2(options.output, 2)
+        work = Path(options.work or options.directory)
+        if options.mounts is not None:
+            enter_private_mounts(options.mounts, work)
         if options.user is not None:
             # Opening /dev/stdout or /dev/stderr needs the permission to write to the pipe.
             os.fchown(options.output, options.user.uid, options.user.gid)
             if options.sandbox is not None:
-                enter_sandbox(options.sandbox, Path(options.work or options.directory))
+                enter_sandbox(options.sandbox, options.user.gid, work)
             options.user.assume()
         os.chdir(options.directory)
         for number in (*_IGNORED_BY_PYTHON, *OUTLIVED_SIGNALS):

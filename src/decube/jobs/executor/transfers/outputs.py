@@ -12,7 +12,6 @@ name counts. Errors name a line but never quote it, because it may contain a sec
 
 from __future__ import annotations
 
-import codecs
 import re
 from typing import TYPE_CHECKING, Final
 
@@ -20,6 +19,7 @@ from decube.jobs.executor.supervisor.masking import SecretMasker
 from decube.jobs.types import OUTPUT_NAME, OUTPUTS_BYTES_MAX, OUTPUTS_MAX
 from decube.kit.errors import Invalid
 from decube.kit.secret_encodings import secret_encodings
+from decube.kit.text import decode
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -49,17 +49,18 @@ def parse_outputs(content: bytes) -> dict[str, str]:
 
 
 def _decode_text(content: bytes) -> str:
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        raise Invalid("$DECUBE_OUTPUTS is UTF-16: write it as UTF-8")
     if b"\0" in content:
-        raise Invalid("$DECUBE_OUTPUTS has a zero byte, which no variable can have")
+        raise Invalid(
+            "$DECUBE_OUTPUTS has a zero byte, which no variable can have: if the file is UTF-16, "
+            "write it as UTF-8"
+        )
     if b"\n" not in content and content.endswith(b"\r") and content.count(b"\r") > 1:
         raise Invalid("the lines of $DECUBE_OUTPUTS end with CR: use LF or CRLF")
     if content.count(b"\n") == content.count(b"\r\n"):  # Otherwise a CR is part of a value.
         content = content.replace(b"\r\n", b"\n")
     try:
-        return content.decode("utf-8-sig")
-    except UnicodeDecodeError as error:
+        return decode(content)
+    except ValueError as error:
         raise Invalid("$DECUBE_OUTPUTS is not UTF-8: pass a file instead") from error
 
 

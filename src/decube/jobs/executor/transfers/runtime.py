@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from pathlib import Path
 
-    from decube.jobs.executor.isolation import Sandboxes
+    from decube.jobs.executor.isolation import AttemptGroups, Sandboxes
     from decube.jobs.executor.runtimes.interface import JobRuntime, RuntimeEvents
     from decube.jobs.executor.supervisor.protocol import AttemptResult, EndCause
     from decube.jobs.executor.transfers.transfer import FileServer
@@ -58,13 +58,14 @@ _log = structlog.get_logger("decube.executor")
 class TransferOptions:
     """The executor's data directory, the uid and gid of its jobs, and whether they run in pods.
 
-    With `sandboxes`, the jobs of teams have other users.
+    With `sandboxes`, the jobs of teams have other users. `groups` protects jobs with secrets.
     """
 
     directory: Path
     owner: tuple[int, int] | None
     is_in_pod: bool
     sandboxes: Sandboxes | None = None
+    groups: AttemptGroups | None = None
 
 
 @dataclass(slots=True)
@@ -184,6 +185,8 @@ class TransferringRuntime:
         task, options, exchange = assignment.task, self._options, self._exchange_of(key)
         try:
             RunDirectory(options.directory, key).create()
+            if options.groups is not None:  # before its user owns anything there
+                options.groups.protect(key, assignment)
             if options.sandboxes is not None and (namespace := namespace_of(assignment.job)):
                 uid = options.sandboxes.of(namespace, assignment.namespace_uid)["uid"]
                 exchange.set_owner(uid)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from decube.jobs.protocol import TOKEN_VARIABLE, Assignment, RunCluster, Stop
+from decube.jobs.runs.dispatch.matching import NO_IMAGES_REASON
 from decube.jobs.runs.dispatch.queue import cached_row, run_id_of, run_key
 from decube.jobs.runs.dispatch.sessions import Executor, ExecutorSessions, session_over
 from decube.jobs.runs.states import assign, block, explain_assignment, fail_pending
@@ -105,6 +106,7 @@ class RunAssigner:
             if row is not None:
                 try:
                     run = await self._storage.decode(row)
+                    _require_runtime(executor, run)
                     environments[claim.run_id] = await environment_of(run)
                 except NotFound as error:
                     transition = partial(fail_pending, reason=error.message, now=now)
@@ -199,6 +201,12 @@ class RunAssigner:
         finished = [key for key in self._sent_at if self._runs.get(run_key(key.split()[0])) is None]
         for key in finished:
             del self._sent_at[key]
+
+
+def _require_runtime(executor: Executor, run: Run) -> None:
+    """Raise `NotFound` for an image that the queue could not see, in an older job revision."""
+    if run.spec.task.image_name and executor.spec.runtime == "process":
+        raise NotFound(NO_IMAGES_REASON)
 
 
 def _is_assigned(result: Run | DecubeError | None) -> bool:

@@ -18,10 +18,11 @@ from decube.jobs.namespaces import namespace_of
 from decube.jobs.protocol import Session, Verdicts, Work
 from decube.jobs.quotas import JobQuotas
 from decube.jobs.runs.dispatch.assigner import RunAssigner
+from decube.jobs.runs.dispatch.known_executors import KnownExecutors
 from decube.jobs.runs.dispatch.labels import LabelPolicy
 from decube.jobs.runs.dispatch.limits import CurrentLimits
 from decube.jobs.runs.dispatch.long_poll import LongPoll
-from decube.jobs.runs.dispatch.matching import grant_for, is_match
+from decube.jobs.runs.dispatch.matching import can_execute, grant_for, is_match
 from decube.jobs.runs.dispatch.pending_reasons import with_pending_reason
 from decube.jobs.runs.dispatch.queue import RunQueue, cached_row, run_id_of, run_key
 from decube.jobs.runs.dispatch.rollback import RollbackReconciler
@@ -31,6 +32,7 @@ from decube.jobs.runs.dispatch.summary import (
     decode_summary,
     jobs_of,
     namespaces_of,
+    needs_of,
     parents_of,
     schedules_of,
     sessions_of,
@@ -118,6 +120,7 @@ class Dispatcher:
                 "job": jobs_of,
                 "namespace": namespaces_of,
                 "blocked": blocked_jobs_of,
+                "needs": needs_of,
                 "parent": parents_of,
                 "state": states_of,
             },
@@ -126,6 +129,7 @@ class Dispatcher:
         self.queue = RunQueue(self.runs, limits, clock)
         self._storage = storage
         self.sessions = sessions
+        self.known = KnownExecutors(storage.store, sessions)
         self.labels = LabelPolicy(storage.store)
         self.assigner = RunAssigner(storage, self.queue, environments, clock, server)
         self.reconciler = RollbackReconciler(storage, self.queue, clock, server)
@@ -140,6 +144,7 @@ class Dispatcher:
             tasks.create_task(self.queue.limits.jobs.run())
             tasks.create_task(self.queue.limits.quotas.cache.run())
             tasks.create_task(self.sessions.cache.run())
+            tasks.create_task(self.known.cache.run())
             tasks.create_task(self.sessions.pause.cache.run())
             tasks.create_task(self.labels.cache.run())
             tasks.create_task(self.queue.run())
@@ -233,6 +238,7 @@ class Dispatcher:
         lease_s = self.sessions.lease_s if stops_jobs else ttl_s
         executor = await self.sessions.open(name, registration, lease_s)
         session = executor.status.session
+        await self.known.remember(executor)
         await self.reconciler.reconcile(executor, registration)
         stop = await self._resume_attempts(executor, registration.resumed)
         if executor.status.is_resuming:
@@ -289,6 +295,7 @@ class Dispatcher:
             executor = await self.sessions.relabel(executor, labels)
         if request.is_package_replaced != executor.status.is_package_replaced:
             await self.sessions.mark_package(executor, is_replaced=request.is_package_replaced)
+        await self.known.remember(executor)
         free = min(request.free, executor.spec.capacity, _ASSIGNMENTS_PER_POLL_MAX)
         poll = LongPoll(offered_labels(executor), request.session, free)
         wait_s_max = executor.status.lease_seconds * _LONG_POLL_LEASE_FRACTION
@@ -303,7 +310,8 @@ class Dispatcher:
                     assignments = [
                         assignment
                         for assignment in await self.assigner.unacknowledged(request.session)
-                        if is_match(
+                        if can_execute(poll.labels, assignment.task)
+                        and is_match(
                             assignment.task.requires | grant_for(assignment.job), poll.labels
                         )
                     ]

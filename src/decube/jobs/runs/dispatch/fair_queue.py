@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import heapq
 from collections import Counter, OrderedDict
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.jobs.runs.dispatch.matching import matcher
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
 _USERS_KEPT_MAX: Final = 10_000
-Labels: TypeAlias = tuple[tuple[str, str], ...]
+type Labels = tuple[tuple[str, str], ...]
 
 
 class RunConstraints(NamedTuple):

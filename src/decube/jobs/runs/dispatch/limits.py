@@ -16,8 +16,10 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.jobs.definitions.service import JOBS
+from decube.jobs.definitions.steps import max_running_of
 from decube.jobs.namespaces import namespace_of
 from decube.jobs.runs.storage import RUNS
+from decube.jobs.types import JobSpec
 from decube.kit.errors import Corrupt
 from decube.kit.text import escape_bytes
 from decube.objects.cache import Cache
@@ -36,12 +38,8 @@ STORAGE_LIMIT: Final = "storage/"
 """It has no slots, and applies while a namespace has used up its bytes."""
 
 
-class _JobSpecSummary(msgspec.Struct, frozen=True):
-    max_running: int = 0
-
-
 class _JobSummary(msgspec.Struct, frozen=True):
-    spec: _JobSpecSummary = _JobSpecSummary()
+    spec: JobSpec = JobSpec()
 
 
 class CurrentLimits:
@@ -125,6 +123,6 @@ def job_name_of(job: Entry[int]) -> str:
 
 def _max_running_of(row: KeyValue) -> int:
     try:
-        return msgspec.json.decode(row.value, type=_JobSummary).spec.max_running
+        return max_running_of(msgspec.json.decode(row.value, type=_JobSummary).spec)
     except msgspec.DecodeError as error:
         raise Corrupt(f"the stored job {escape_bytes(row.key)} cannot be read: {error}") from error

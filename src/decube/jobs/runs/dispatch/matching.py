@@ -12,6 +12,7 @@ from decube.jobs.namespaces import namespace_of
 from decube.jobs.protocol import (
     FILES_FEATURE,
     IDENTITY_FEATURE,
+    IMAGES_FEATURE,
     OUTPUTS_FEATURE,
     SCRIPTS_FEATURE,
     SECRET_FILES_FEATURE,
@@ -30,6 +31,11 @@ _NAME_KEY: Final = " name"
 _FEATURE_PREFIX: Final = " feature "
 _TEAMS_ONLY_KEY: Final = " teams only"
 _ALL_KEY: Final = GRANT_PREFIX + EVERYTHING
+_IMAGES_KEY: Final = _FEATURE_PREFIX + IMAGES_FEATURE
+NO_IMAGES_REASON: Final = (
+    "it has an image, and no matching executor runs images: start one with `decube executor start "
+    "--runtime container`, or remove image_name to run the command on the machine itself"
+)
 
 
 def required_features(
@@ -60,7 +66,13 @@ def required_labels(
 
 def labels_required_by(spec: RunSpec | RunSpecSummary) -> dict[str, str]:
     """Return the labels that an executor must offer to get a run."""
-    return required_labels(spec.task.requires, spec.executor, spec.features) | grant_for(spec.job)
+    features = (*spec.features, IMAGES_FEATURE) if spec.task.image_name else spec.features
+    return required_labels(spec.task.requires, spec.executor, features) | grant_for(spec.job)
+
+
+def can_execute(offered: Mapping[str, str], task: Task) -> bool:
+    """Return whether an executor would honour the image of a task, if that has one."""
+    return not task.image_name or _IMAGES_KEY in offered
 
 
 def grant_for(job: str) -> dict[str, str]:
@@ -110,12 +122,23 @@ def no_executor_reason(
         if not candidates:
             return _not_served_reason(namespace)
     labels = {key: value for key, value in without_grants(required).items() if key[:1] != " "}
-    if not any(labels.items() <= offered.items() for offered in candidates):
+    candidates = [offered for offered in candidates if labels.items() <= offered.items()]
+    if not candidates:
         missing = ", ".join(f"{key}={value}" for key, value in sorted(labels.items()))
         subject = f"executor {name} lacks" if name else "no connected executor has"
         return f"{subject} the labels {missing}"
+    return _missing_feature_reason(required, candidates, name or "")
+
+
+def _missing_feature_reason(
+    required: Mapping[str, str], candidates: Sequence[Mapping[str, str]], name: str
+) -> str:
+    if _IMAGES_KEY in required and not any(_IMAGES_KEY in offered for offered in candidates):
+        return NO_IMAGES_REASON
     features = ", ".join(
-        key.removeprefix(_FEATURE_PREFIX) for key in required if key.startswith(_FEATURE_PREFIX)
+        key.removeprefix(_FEATURE_PREFIX)
+        for key in required
+        if key.startswith(_FEATURE_PREFIX) and key != _IMAGES_KEY
     )
     subject = f"executor {name} does not support" if name else "no matching executor supports"
     return f"{subject} {features}: upgrade it, or use another runtime"

@@ -44,14 +44,15 @@ def with_pending_reason(
 
 def _full_limit_reason(limit: str, size: int) -> str:
     kind, _, name = limit.partition("/")
-    if kind == "schedule":
-        return f"an earlier run of schedule {name} is unfinished"
-    if kind == "workflow":
-        return "another step of its workflow holds the same concurrency limit"
-    if kind == "quota":
-        return f"the namespace {name} has the {size} active runs of its quota {ACTIVE_RUNS} already"
-    if kind == "storage":
-        return f"the namespace {name} has used up its quota {JOB_BYTES}"
-    if kind == "job":
-        return f"job {name} has its max_running of {size} already"
-    return f"jobs with the label {name} have their max_running_by_label of {size} already"
+    reasons = {
+        "schedule": f"an earlier run of schedule {name} is unfinished",
+        "workflow": "another step of its workflow holds the same concurrency limit",
+        "nesting": f"an earlier run of job {name} is unfinished: max_running can allow several",
+        "quota": (
+            f"the namespace {name} has the {size} active runs of its quota {ACTIVE_RUNS} already"
+        ),
+        "storage": f"the namespace {name} has used up its quota {JOB_BYTES}",
+        "job": f"job {name} has its max_running of {size} already",
+    }
+    of_label = f"jobs with the label {name} have their max_running_by_label of {size} already"
+    return reasons.get(kind, of_label)

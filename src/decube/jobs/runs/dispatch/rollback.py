@@ -71,7 +71,11 @@ class RollbackReconciler:
         if not registration.resumed and not registration.results:
             return
         rows = (await self._storage.store.range(RangeRequest(range=KeyRange(TIMELINE_KEY)))).kvs
-        timeline = read_timeline(rows[0].value) if rows else Timeline()
+        try:
+            timeline = read_timeline(rows[0].value) if rows else Timeline()
+        except Corrupt as error:
+            _log.error("runs in doubt stay so", error=error.message)
+            return
         if not timeline.rolled_back_at:
             return
         registration = await self._without_foreign_runs(executor, registration)
@@ -137,7 +141,7 @@ class RollbackReconciler:
         """Return the run of an attempt, recreating its record if the rollback lost it."""
         try:
             return await self._storage.get(attempt.run)
-        except (Invalid, Corrupt):
+        except Invalid, Corrupt:
             return None
         except NotFound:
             job, created = registration.jobs.get(attempt.run), created_at(attempt.run)

@@ -19,7 +19,7 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from decube.jobs.protocol import SESSION_OVER, Registration, Runtime
+from decube.jobs.protocol import IMAGES_FEATURE, SESSION_OVER, Registration, Runtime
 from decube.jobs.runs.dispatch.matching import (
     global_jobs_exclusion,
     no_executor_reason,
@@ -87,7 +87,8 @@ def offered_labels(executor: Executor) -> dict[str, str]:
     metadata = executor.metadata
     labels = {**metadata.labels, UPGRADED_SERVER_LABEL: "true"}
     labels |= global_jobs_exclusion(labels)
-    return required_labels(labels, metadata.name, executor.spec.features)
+    images = () if executor.spec.runtime == "process" else (IMAGES_FEATURE,)
+    return required_labels(labels, metadata.name, (*executor.spec.features, *images))
 
 
 def validate_executor(executor: Executor) -> None:
@@ -263,7 +264,7 @@ class ExecutorSessions:
         """Return whether an executor's session has ended and the executor is not reconnecting."""
         try:
             executor = await self._objects.get("", name)
-        except (NotFound, Corrupt):
+        except NotFound, Corrupt:
             return True
         return executor.status.session != session and not executor.status.is_resuming
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.jobs.namespaces import namespace_of
+from decube.jobs.protocol import IMAGES_FEATURE
 from decube.jobs.runs.history import IN_DOUBT
 from decube.jobs.runs.types import State
 from decube.jobs.types import PRIORITY_DEFAULT
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
 
 
 class _TaskSummary(msgspec.Struct, frozen=True, gc=False):
+    image_name: str = ""
     requires: dict[str, str] = {}
 
 
@@ -99,6 +101,14 @@ def blocked_jobs_of(summary: RunSummary) -> Iterator[str]:
     """Index a run by its job's name if it waits for a prerequisite, such as a secret."""
     if summary.status.is_blocked:
         yield summary.spec.job
+
+
+def needs_of(summary: RunSummary) -> Iterator[str]:
+    """Index a pending run as `IMAGES_FEATURE` if it has an image."""
+    spec, status = summary.spec, summary.status
+    is_queued = status.state == "PENDING" and not status.is_in_doubt and not spec.is_workflow
+    if is_queued and spec.task.image_name:
+        yield IMAGES_FEATURE
 
 
 def parents_of(summary: RunSummary) -> Iterator[str]:

@@ -43,7 +43,7 @@ def parse_semver(text: str, should_normalize: bool = False) -> SemverValue:  # n
         raise EvaluationError("No Major.Minor.Patch elements found")
     rest, plus, build = parts[2].partition("+")
     parts[2], dash, prerelease = rest.partition("-")
-    numbers = tuple(map(_parse_version_number, _NUMBER_NAMES, parts))
+    numbers = tuple(map(_parse_version_number, _NUMBER_NAMES, parts, strict=False))
     identifiers = tuple(map(_parse_prerelease_identifier, prerelease.split(".") if dash else ()))
     for part in build.split(".") if plus else ():
         if not _IDENTIFIER.fullmatch(part):

@@ -68,7 +68,7 @@ class _OverloadDispatcher:
         """Return the overload that matches the arguments, and cache it by their Python classes."""
         actual = [type_of(value) for value in values]
         for overload in self._candidates:
-            if all(map(_parameter_accepts_type, overload.parameters, actual)):
+            if all(map(_parameter_accepts_type, overload.parameters, actual, strict=False)):
                 self.chosen[classes] = overload
                 return overload
         function = self._candidates[0].function

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from decube.kube.cel.language import syntax
 from decube.kube.cel.language.lexer import END, Token, decode_string_literal, tokenize
@@ -24,7 +24,6 @@ from decube.kube.cel.language.values import INT_MAX, INT_MIN, UINT_MAX, Uint
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-T = TypeVar("T")
 RESERVED_WORDS: Final = frozenset(
     {
         "true", "false", "null", "in", "as", "break", "const", "continue", "else", "for",
@@ -196,7 +195,7 @@ class _Parser:
             Call(offset, first.text, self._parse_comma_separated_items(self._parse_expression, ")"))
         )
 
-    def _parse_comma_separated_items(self, parse_item: Callable[[], T], closer: str) -> list[T]:
+    def _parse_comma_separated_items[T](self, parse_item: Callable[[], T], closer: str) -> list[T]:
         """Parse comma-separated items up to `closer`. Allow a trailing comma, except in calls."""
         items: list[T] = []
         if self._next.kind not in (closer, ","):

@@ -47,7 +47,7 @@ class TypeUnifier:
     def unify_types(self, firsts: Sequence[Type], seconds: Sequence[Type]) -> bool:
         """Unify two lists of types pairwise, and return success. A failure undoes all bindings."""
         self._undo_log.clear()
-        if all(map(self._unify_type_pair, firsts, seconds)):
+        if all(map(self._unify_type_pair, firsts, seconds, strict=False)):
             return True
         for name, previous in reversed(self._undo_log):
             if previous is None:
@@ -87,7 +87,7 @@ class TypeUnifier:
             return _is_nullable_type(first) and _is_nullable_type(second)
         return first.name == second.name and (
             first.kind == "type"
-            or all(map(self._unify_type_pair, first.parameters, second.parameters))
+            or all(map(self._unify_type_pair, first.parameters, second.parameters, strict=False))
         )
 
     def _bind_type_variable(self, variable: Type, value: Type) -> bool:
@@ -128,7 +128,9 @@ def _is_equal_or_less_specific_type(first: Type, second: Type) -> bool:
         return True
     return first.name == second.name and (
         first.kind == "type"
-        or all(map(_is_equal_or_less_specific_type, first.parameters, second.parameters))
+        or all(
+            map(_is_equal_or_less_specific_type, first.parameters, second.parameters, strict=False)
+        )
     )
 
 

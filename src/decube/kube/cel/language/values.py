@@ -8,13 +8,13 @@ needs no conversion. Values never change. A map may compute its entries on deman
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, Final, TypeAlias
+from typing import Any, ClassVar, Final
 
 from decube.kube.cel.language import types
 from decube.kube.cel.language.meter import charge_cpu_budget
 from decube.kube.cel.language.types import Type
 
-Value: TypeAlias = Any
+type Value = Any
 MISSING: Final[Value] = object()
 """Stands for the absence of a value, because `None` is CEL's `null`."""
 INT_MIN: Final = -(2**63)
@@ -159,7 +159,7 @@ def _lists_or_maps_equal(left: list[Value] | dict[Value, Value], right: Value) -
     if isinstance(left, (ListWithCustomOperators, MapWithCustomOperators)):
         return left.equals(right)  # type: ignore[arg-type]
     if isinstance(left, list):
-        return all(map(equals, left, right))
+        return all(map(equals, left, right, strict=False))
     return _map_entries_equal(left, right)  # type: ignore[arg-type]
 
 

@@ -126,7 +126,7 @@ def _extract_timestamp_component(
         return extract(_to_datetime(timestamp, 0).astimezone(ZoneInfo(zone)))
     except OverflowError:
         raise EvaluationError("timestamp overflow") from None
-    except (KeyError, ValueError, OSError):
+    except KeyError, ValueError, OSError:
         raise EvaluationError(f"unknown time zone {format_value_for_error(zone)}") from None
 
 
@@ -159,7 +159,7 @@ def _validate_duration_or_timestamp_literal(
     try:
         if isinstance(argument, Constant):
             parse(argument.value)
-    except (EvaluationError, TypeError):
+    except EvaluationError, TypeError:
         return CompileIssue(argument.offset, f"invalid {call.function} argument")
     return None
 

@@ -26,13 +26,13 @@ def tls_key_pair_warnings(certificate_pem: bytes, key_pem: bytes) -> Iterator[st
             return
     try:
         public_key = x509.load_pem_x509_certificate(certificate_pem).public_key()
-    except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion):
+    except ValueError, UnsupportedAlgorithm, x509.InvalidVersion:
         yield "x509: malformed certificate"
         return
     try:
         # The key is never used, and validating a large one takes seconds.
         key = load_pem_private_key(key_pem, None, unsafe_skip_rsa_key_validation=True)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         yield "tls: failed to parse private key"
         return
     if key.public_key() != public_key:

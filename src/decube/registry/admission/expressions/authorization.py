@@ -67,6 +67,6 @@ def _is_authorized_by_rbac(
         guard.check(
             user, Attributes(permission, question.namespace, question.name, path=question.path)
         )
-    except (Denied, Unauthenticated):
+    except Denied, Unauthenticated:
         return False
     return True

@@ -54,7 +54,7 @@ async def validate_chart_writer(
     for action in needed:
         try:
             guard.check(options.user, action)
-        except (Denied, Unauthenticated):
+        except Denied, Unauthenticated:
             reason = (
                 f"{denial_message(options.user.name, action)}, which Helm would use for them: "
                 "see `decube manual charts#permissions`"

@@ -46,6 +46,7 @@ from decube.kube.pods import (
     pvc_name_of_pod_volume,
 )
 from decube.kube.validation.certificate_requests import common_names_in_csr
+from decube.kube.volume_kinds import ENFORCED_LIMIT, NEARLY_FULL
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -64,6 +65,8 @@ if TYPE_CHECKING:
 
 _KUBERNETES_LABEL_DOMAINS: Final = (".kubernetes.io", ".k8s.io")
 _KUBELET_LABEL_DOMAINS: Final = (".node.kubernetes.io", ".kubelet.kubernetes.io")
+_NODE_ANNOTATIONS: Final = (STATE, GENERATION, ENFORCED_LIMIT, NEARLY_FULL)
+"""Those in which an agent reports on its local volumes."""
 _RESIZE_STATUS_FIELDS: Final = (
     "capacity",
     "conditions",
@@ -315,13 +318,13 @@ def _pv_write_denial_reason(node: str, attributes: AdmissionAttributes) -> str:
     ):
         return f'node "{node}" can only update its own local volumes'
     if _pv_without_node_writable_fields(new) != _pv_without_node_writable_fields(old):
-        return f'node "{node}" can only update the annotations {STATE} and {GENERATION}'
+        return f'node "{node}" can only update the annotations {", ".join(_NODE_ANNOTATIONS)}'
     return ""
 
 
 def _pv_without_node_writable_fields(volume: PersistentVolume) -> Object:
     metadata = _without_fields(volume["metadata"], _SERVER_METADATA)
-    annotations = annotations_of(volume) | {STATE: "", GENERATION: ""}
+    annotations = annotations_of(volume) | dict.fromkeys(_NODE_ANNOTATIONS, "")
     return {**volume, "metadata": {**metadata, "annotations": annotations}}
 
 

@@ -74,7 +74,7 @@ def _authorize_status_change(
         action = Attributes(permission, namespace, name)
         try:
             guard.check(user, action)
-        except (Denied, Unauthenticated):
+        except Denied, Unauthenticated:
             return forbidden(RESOURCE_CLAIMS, name, denial_message(user.name, action)).message
         return ""
 

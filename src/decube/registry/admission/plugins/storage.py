@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, cast
 from decube.kube.errors import forbidden
 from decube.kube.kinds import PERSISTENT_VOLUME_CLAIMS, STORAGE_CLASSES
 from decube.kube.quantities import parse_quantity
-from decube.kube.volumes import storage_class_of
+from decube.kube.volumes import LOCAL_PROVISIONER, storage_class_of
 
 if TYPE_CHECKING:
     from decube.kube.api import PersistentVolume, PersistentVolumeClaim
@@ -57,7 +57,9 @@ async def validate_claim_resize(
     storage_class = (
         await listers.get_from_cache_or_store(STORAGE_CLASSES, "", name) if name else None
     )
-    if storage_class is None or not storage_class.get("allowVolumeExpansion"):
+    # Built-in volumes can grow, and the class `local` of an existing cluster does not say so.
+    is_built_in = storage_class is not None and storage_class["provisioner"] == LOCAL_PROVISIONER
+    if storage_class is None or not storage_class.get("allowVolumeExpansion", is_built_in):
         message = (
             "only dynamically provisioned pvc can be resized and the storageclass that provisions "
             "the pvc must support resize"

@@ -14,6 +14,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final, cast
 
 from decube.kit.offload import offload
+from decube.kube.docker.compose_networks import SHARED_NAMES
 from decube.kube.errors import forbidden, invalid
 from decube.kube.field_errors import FieldErrorList
 from decube.kube.kinds import INGRESSES, LIMIT_RANGES, NAMESPACES, PODS
@@ -67,6 +68,17 @@ async def set_team_pod_defaults(attributes: AdmissionAttributes, listers: Object
             default_limits = limit.get("default", {}) | default_limits
     weight = await estimate_validation_cpu_cost(PODS, attributes.new)
     await offload(weight, pods.fit_default_resources, spec, default_limits)
+
+
+async def drop_shared_names_of_team(attributes: AdmissionAttributes, listers: ObjectLister) -> None:
+    """Keep a team's Service from taking names that the pods of other namespaces resolve."""
+    service = attributes.new
+    if service is None or SHARED_NAMES not in annotations_of(service):
+        return
+    if await _read_team(attributes.namespace, listers):
+        kept = {key: text for key, text in annotations_of(service).items() if key != SHARED_NAMES}
+        service["metadata"]["annotations"] = kept
+        attributes.options.add_warnings(["the networks of a team do not leave its namespace"])
 
 
 async def validate_team_rules(

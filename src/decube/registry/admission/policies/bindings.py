@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, Generic, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import structlog
 
@@ -30,10 +30,8 @@ if TYPE_CHECKING:
     from decube.registry.admission.expressions.evaluator import ExpressionEvaluator
     from decube.registry.cache.listers import ObjectLister
 
-AnyPolicy: TypeAlias = MutatingAdmissionPolicy | ValidatingAdmissionPolicy
-AnyBinding: TypeAlias = MutatingAdmissionPolicyBinding | ValidatingAdmissionPolicyBinding
-PolicyT = TypeVar("PolicyT", bound=AnyPolicy)
-BindingT = TypeVar("BindingT", bound=AnyBinding)
+type AnyPolicy = MutatingAdmissionPolicy | ValidatingAdmissionPolicy
+type AnyBinding = MutatingAdmissionPolicyBinding | ValidatingAdmissionPolicyBinding
 _log = structlog.get_logger("decube.kubernetes")
 _MATCH_ALL: Final[NamedRuleWithOperations] = {
     "apiGroups": ["*"],
@@ -44,7 +42,7 @@ _MATCH_ALL: Final[NamedRuleWithOperations] = {
 
 
 @dataclass(frozen=True, slots=True)
-class PolicyWithBindings(Generic[PolicyT, BindingT]):
+class PolicyWithBindings[PolicyT: AnyPolicy, BindingT: AnyBinding]:
     """An admission policy and its bindings, each with the matcher for its resource rules."""
 
     source: PolicyT
@@ -71,7 +69,7 @@ class PolicyWithBindings(Generic[PolicyT, BindingT]):
         return False
 
 
-class AdmissionPolicyLister(Generic[PolicyT, BindingT]):
+class AdmissionPolicyLister[PolicyT: AnyPolicy, BindingT: AnyBinding]:
     """Lists the mutating or the validating admission policies that have at least one binding."""
 
     def __init__(

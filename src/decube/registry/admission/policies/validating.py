@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 import structlog
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from decube.registry.admission.attributes import AdmissionAttributes
     from decube.registry.cache.listers import ObjectLister
 
-_Policy: TypeAlias = PolicyWithBindings[ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding]
+type _Policy = PolicyWithBindings[ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding]
 _log = structlog.get_logger("decube.kubernetes")
 
 

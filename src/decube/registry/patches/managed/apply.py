@@ -330,7 +330,7 @@ def _fields_matching_last_applied(live: Object, shape: MergeSchema) -> FieldSet:
         if not isinstance(last, dict) or last.get("apiVersion") != live["apiVersion"]:
             return {}
         fields = without_unmanaged_paths(fields_of_apply_configuration(last, shape))
-    except (ValueError, InvalidApplyConfiguration):
+    except ValueError, InvalidApplyConfiguration:
         return {}
     for changed in diff_fields(
         without_unmanaged_fields(last), without_unmanaged_fields(live), shape

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.kube.validation.formats import qualified_name_error
 from decube.kube.validation.metadata import validate_label_selector
-from decube.registry.strategies.base import ObjectT, Strategy
+from decube.registry.strategies.base import Strategy
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -24,7 +24,7 @@ _MATCH_POLICIES: Final = frozenset({"Exact", "Equivalent"})
 _MATCH_CONDITIONS_MAX: Final = 64
 
 
-class AdmissionRegistrationBaseStrategy(Strategy[ObjectT]):
+class AdmissionRegistrationBaseStrategy[ObjectT = Any](Strategy[ObjectT]):
     """The base strategy of webhook configurations, admission policies and their bindings."""
 
     requires_resource_version = True

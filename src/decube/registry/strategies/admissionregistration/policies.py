@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from decube.kube.api import (
     MutatingAdmissionPolicy,
@@ -42,8 +42,8 @@ _VALIDATION_ACTIONS: Final = frozenset({"Audit", "Deny", "Warn"})
 _REASONS: Final = frozenset({"Forbidden", "Invalid", "RequestEntityTooLarge"})
 _MUTATING_OPERATIONS: Final = frozenset({"*", "CONNECT", "CREATE", "UPDATE"})
 _PATCH_FIELDS: Final = {"ApplyConfiguration": "applyConfiguration", "JSONPatch": "jsonPatch"}
-_PolicySpec: TypeAlias = ValidatingAdmissionPolicySpec | MutatingAdmissionPolicySpec
-_BindingSpec: TypeAlias = ValidatingAdmissionPolicyBindingSpec | MutatingAdmissionPolicyBindingSpec
+type _PolicySpec = ValidatingAdmissionPolicySpec | MutatingAdmissionPolicySpec
+type _BindingSpec = ValidatingAdmissionPolicyBindingSpec | MutatingAdmissionPolicyBindingSpec
 _RULE_FIELDS: Final[tuple[Literal["resourceRules", "excludeResourceRules"], ...]] = (
     "resourceRules",
     "excludeResourceRules",

@@ -107,5 +107,5 @@ def _validate_time_zone(name: str | None, errors: FieldErrorList) -> None:
     else:
         try:
             ZoneInfo(name)
-        except (KeyError, ValueError, OSError):
+        except KeyError, ValueError, OSError:
             errors.invalid(path, name, f"unknown time zone {name}")

@@ -113,7 +113,9 @@ def parse_schedule(schedule: str, zone: tzinfo = UTC) -> timedelta | _CronExpres
     if len(fields) != len(_FIELD_BOUNDS):
         found = f"found {len(fields)}: [{' '.join(fields)}]"
         raise ValueError(f"expected exactly {len(_FIELD_BOUNDS)} fields, {found}")
-    return _CronExpressionSchedule(list(map(_parse_cron_field, fields, _FIELD_BOUNDS)), zone)
+    return _CronExpressionSchedule(
+        list(map(_parse_cron_field, fields, _FIELD_BOUNDS, strict=False)), zone
+    )
 
 
 def parse_debian_schedule(schedule: str, zone: tzinfo) -> CronSchedule:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, cast
 
 from decube.kube.api import Pod, PodSpec
+from decube.kube.fencing.marks import FENCING_LABEL, singleton_of
 from decube.kube.field_errors import IMMUTABLE, FieldErrorList
 from decube.kube.pods import has_no_containers, is_terminal
 from decube.kube.resize import RESIZE_SUBRESOURCE
@@ -64,6 +65,9 @@ class PodStrategy(CoreV1BaseStrategy[Pod]):
         # Only now, because mutating admission can add containers and their requests.
         set_default_pod_level_resources(pod["spec"])
         prepare_pod_for_create(pod)
+        if singleton_of(pod):  # An agent of an earlier release would run it without a fence.
+            selector = pod["spec"].get("nodeSelector") or {}
+            pod["spec"]["nodeSelector"] = {**selector, FENCING_LABEL: "true"}
 
     def prepare_for_update(self, pod: Pod, old: Pod) -> None:
         """Keep a pod's stored status, and restore spec fields such as `priority` if omitted."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from decube.kube.api import LimitRange, ResourceQuota
 from decube.kube.field_errors import IMMUTABLE, FieldErrorList
@@ -41,7 +41,7 @@ _CONFLICTING_SCOPES: Final = (("BestEffort", "NotBestEffort"), ("Terminating", "
 _SCOPES_WITH_VALUES: Final = ("PriorityClass", "VolumeAttributesClass")
 _MILLI: Final = 1000
 _LIMIT_TYPES: Final = ("Pod", "Container", "PersistentVolumeClaim")
-_LimitField: TypeAlias = Literal["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"]
+type _LimitField = Literal["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"]
 _LIMIT_FIELDS: Final[tuple[_LimitField, ...]] = (
     "max",
     "min",

@@ -6,7 +6,9 @@ The schemas contain the constraints of names and labels, so that generated reque
 from __future__ import annotations
 
 import inspect
-from typing import TYPE_CHECKING, Any, Final
+from dataclasses import dataclass
+from types import UnionType
+from typing import TYPE_CHECKING, Any, Final, get_args
 
 import msgspec
 
@@ -16,7 +18,7 @@ from decube.serving.rest.parameters import Path, Schema
 from decube.serving.rest.routing import STORE_ERRORS, Argument, Endpoint, RestRoutes, Route
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
 
 _ERROR_DESCRIPTIONS: Final = {
@@ -39,10 +41,9 @@ _ERROR_DESCRIPTIONS: Final = {
     500: "An internal error, or damaged data",
     503: "The store is unavailable",
 }
+_REF_TEMPLATE: Final = "#/components/schemas/{name}"
 _NOT_MODIFIED: Final = 304
 _PRECONDITION_FAILED: Final = 412
-_COMMON_ERRORS: Final = (400, 401, 403, 421, 500)
-_JSON_BODY_ERRORS: Final = (413, 415, 422)
 _TYPE_SCHEMAS: Final[Mapping[type, Schema]] = {
     str: {"type": "string"},
     bool: {"type": "boolean"},
@@ -66,18 +67,47 @@ _IF_NONE_MATCH: Final[Schema] = {
 }
 
 
-def openapi_json(version: str, parts: Sequence[RestRoutes]) -> bytes:
+@dataclass(frozen=True, kw_only=True)
+class ApiDescription:
+    """What all routes of a document have in common."""
+
+    title: str
+    description: str
+    root: str
+    """Where the paths start: relative to the document, so that a proxy may add a prefix."""
+    error_type: type
+    common_errors: tuple[int, ...]
+    json_body_errors: tuple[int, ...]
+    error_descriptions: Mapping[int, str]
+
+
+_REST_API: Final = ApiDescription(
+    title="DeCube",
+    description="Every response has an `X-Request-ID`: yours, if you send one. With the "
+    "orchestrator, `kubernetes/decube/v1/openapi.json` describes backups, images and machines.",
+    root=".",
+    error_type=ErrorBody,
+    common_errors=(400, 401, 403, 421, 500),
+    json_body_errors=(413, 415, 422),
+    error_descriptions=_ERROR_DESCRIPTIONS,
+)
+
+
+def openapi_json(
+    version: str, parts: Sequence[RestRoutes], api: ApiDescription = _REST_API
+) -> bytes:
     """Return the OpenAPI document of the routes of all parts."""
     paths: dict[str, dict[str, Schema]] = {}
     for part in parts:
         for endpoint in part.endpoints:
             if (route := endpoint.route).documented:
-                paths.setdefault(route.template, {})[route.method.lower()] = _build_operation(
-                    endpoint
-                )
+                operation = _build_operation(endpoint, api)
+                paths.setdefault(route.template, {})[route.method.lower()] = operation
     types: dict[type, None] = {}
-    paths = _replace_types_by_refs(paths, types)
-    _, schemas = msgspec.json.schema_components(types, ref_template="#/components/schemas/{name}")
+    _replace_types(paths, types.setdefault)
+    # Classes of the same name get that of their module as a prefix.
+    refs, schemas = msgspec.json.schema_components(types, ref_template=_REF_TEMPLATE)
+    paths = _replace_types(paths, dict(zip(types, refs, strict=True)).get)
     for part in parts:
         if part.refine_schemas is not None:
             part.refine_schemas(schemas)
@@ -85,13 +115,12 @@ def openapi_json(version: str, parts: Sequence[RestRoutes]) -> bytes:
         {
             "openapi": "3.1.0",
             "info": {
-                "title": "DeCube",
+                "title": api.title,
                 "version": version,
-                "description": "Every response has an `X-Request-ID`: yours, if you send one.",
+                "description": api.description,
                 "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
             },
-            # Relative to the document, so that a proxy may add a path prefix.
-            "servers": [{"url": "."}],
+            "servers": [{"url": api.root}],
             "paths": paths,
             "components": {
                 "schemas": schemas,
@@ -103,31 +132,33 @@ def openapi_json(version: str, parts: Sequence[RestRoutes]) -> bytes:
     )
 
 
-def _build_operation(endpoint: Endpoint) -> Schema:
+def _build_operation(endpoint: Endpoint, api: ApiDescription) -> Schema:
     """Return the OpenAPI operation object of an endpoint."""
     route = endpoint.route
     first_line, *paragraphs = (inspect.getdoc(endpoint.handler) or "").split("\n\n")
     summary = first_line.removesuffix(".")
     parameters = [_openapi_parameter(argument) for argument in endpoint.signature.arguments]
-    errors = {*_COMMON_ERRORS, *route.errors}
+    errors = {*api.common_errors, *route.errors}
     if route.conditional:
         parameters += [_IF_MATCH, _IF_NONE_MATCH]
         errors.add(_PRECONDITION_FAILED)
     elif route.etag and route.method == "GET":
         parameters.append(_IF_NONE_MATCH)
         errors.add(_NOT_MODIFIED)
-    if endpoint.signature.body_type not in (None, bytes):
-        errors.update(_JSON_BODY_ERRORS)
-    success = _success_response(route, summary, route.response or endpoint.signature.return_type)
+    if route.deferred_body or endpoint.signature.body_type not in (None, bytes):
+        errors.update(api.json_body_errors)
+    content = endpoint.signature.return_type if route.response is None else route.response
+    success = _success_response(route, summary, content)
     operation = {
         "operationId": route.operation_id or _to_camel_case(endpoint.handler.__name__),
         "summary": summary,
         "description": "\n\n".join(paragraph.replace("\n", " ") for paragraph in paragraphs),
+        "x-decube-permission": str(route.permission),
         "parameters": parameters,
         "requestBody": _openapi_request_body(endpoint),
         "responses": {
             **{str(status): success for status in (route.status, *route.other_statuses)},
-            **{str(status): _error_response(status) for status in sorted(errors)},
+            **{str(status): _error_response(status, api) for status in sorted(errors)},
         },
     }
     return _drop_empty_values(operation)
@@ -138,6 +169,8 @@ def _openapi_parameter(argument: Argument) -> Schema:
     schema = parameter.schema or _TYPE_SCHEMAS[argument.type]
     if parameter.maximum is not None:
         schema = {**schema, "maximum": parameter.maximum}
+    if parameter.pattern and argument.type is str:
+        schema = {**schema, "pattern": f"^(?:{parameter.pattern})$"}
     is_in_path = isinstance(parameter, Path)
     return _drop_empty_values(
         {
@@ -154,11 +187,12 @@ def _openapi_parameter(argument: Argument) -> Schema:
 def _openapi_request_body(endpoint: Endpoint) -> Schema | None:
     if endpoint.route.binary_body:
         return {"required": True, "content": {"application/octet-stream": {"schema": BINARY}}}
-    if endpoint.signature.body_type is None:
+    body_type = endpoint.route.deferred_body or endpoint.signature.body_type
+    if body_type is None:
         return None
-    content = _drop_empty_values(
-        {"schema": endpoint.signature.body_type, "example": endpoint.route.example}
-    )
+    content: Schema = {"schema": body_type}
+    if endpoint.route.example is not None:
+        content["example"] = endpoint.route.example
     return {
         "required": not endpoint.signature.is_body_optional,
         "content": {"application/json": content},
@@ -166,9 +200,9 @@ def _openapi_request_body(endpoint: Endpoint) -> Schema | None:
 
 
 def _success_response(
-    route: Route, summary: str, content: type | Mapping[str, type | Schema]
+    route: Route, summary: str, content: type | UnionType | Mapping[str, type | Schema]
 ) -> Schema:
-    schemas = {"application/json": content} if isinstance(content, type) else content
+    schemas = {"application/json": content} if isinstance(content, type | UnionType) else content
     response: Schema = {
         "description": summary,
         "content": {media_type: {"schema": schema} for media_type, schema in schemas.items()},
@@ -179,25 +213,26 @@ def _success_response(
     return response
 
 
-def _error_response(status: int) -> Schema:
-    response: Schema = {"description": _ERROR_DESCRIPTIONS[status]}
+def _error_response(status: int, api: ApiDescription) -> Schema:
+    response: Schema = {"description": api.error_descriptions[status]}
     if status != _NOT_MODIFIED:
-        response["content"] = {"application/json": {"schema": ErrorBody}}
+        response["content"] = {"application/json": {"schema": api.error_type}}
     if status in STORE_ERRORS:
         delay = {"description": "Seconds to wait", "schema": {"type": "integer", "minimum": 1}}
         response["headers"] = {"Retry-After": delay}
     return response
 
 
-def _replace_types_by_refs(node: Any, types: dict[type, None]) -> Any:  # noqa: ANN401 - JSON
-    """Replace each class in a JSON tree by a `$ref`, and add the class to `types`."""
+def _replace_types(node: Any, replacement: Callable[[type], object]) -> Any:  # noqa: ANN401 - JSON
+    """Return a JSON tree with a replacement for each class in it."""
     if isinstance(node, type):
-        types[node] = None
-        return {"$ref": f"#/components/schemas/{node.__name__}"}
+        return replacement(node)
+    if isinstance(node, UnionType):
+        return {"anyOf": [replacement(member) for member in get_args(node)]}
     if isinstance(node, dict):
-        return {key: _replace_types_by_refs(value, types) for key, value in node.items()}
+        return {key: _replace_types(value, replacement) for key, value in node.items()}
     if isinstance(node, list):
-        return [_replace_types_by_refs(value, types) for value in node]
+        return [_replace_types(value, replacement) for value in node]
     return node
 
 

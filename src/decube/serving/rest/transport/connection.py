@@ -57,7 +57,7 @@ def is_body_pending(scope: Scope) -> bool:
 
 
 def stream_body(scope: Scope) -> None:
-    """Let the body have any size. Otherwise all of it counts until the request ends."""
+    """Let the body have any size, and take any time as long as more of it arrives."""
     exchange: Exchange | None = scope.get("extensions", _NO_EXTENSIONS).get(EXCHANGE)
     if exchange is not None:
         exchange.stream_body()

@@ -1,87 +1,104 @@
-// The dialog of a drain: first what it would do, then the state of each pod.
-import { focused, html, useEffect, useMemo, useState } from "../core/html.js";
+// The dialog of a drain: first what it would do, then the state of each pod. The leader runs it.
+import { call, Failure } from "../core/api.js";
+import { focused, html, useEffect, useState } from "../core/html.js";
 import { Problem, State } from "../show/basics.js";
-import { Confirm, Dialog, useLeaveWarning, useLoaded } from "../show/dialog.js";
+import { Confirm, Dialog, useLoaded, useTask } from "../show/dialog.js";
 import { Consequences } from "./consequences.js";
-import { cordon, evictAll, readPlan } from "./eviction.js";
 import { busy, counted, Progress } from "./progress.js";
 
-/** @typedef {import("./eviction.js").Plan} Plan */
-/** @typedef {import("./eviction.js").Eviction} Eviction */
-
 const NAMES_MAX = 5;
-/** The parts of a plan that need the user's consent. */
+const RETRY_MS = 1_000;
+const OUTAGE_STATUSES = [0, 429, 500, 502, 503, 504];
+/** The reasons for which a pod blocks a drain until the user consents. */
 const RISKS = {
-  unmanaged: (pods) => `Evict ${pods} without a controller, which nothing will replace`,
-  withData: (pods) => `Delete the emptyDir data of ${pods}`,
+  NoController: (pods) => `Evict ${pods} without a controller, which nothing will replace`,
+  EmptyDir: (pods) => `Delete the emptyDir data of ${pods}`,
 };
 /** In the order of the list: what needs attention is first. */
 const TONES = {
   Failed: "bad",
   Blocked: "busy",
+  Running: "busy",
   Terminating: "busy",
   Pending: "plain",
-  Evicted: "good",
+  Finished: "good",
+  Gone: "good",
 };
 
 /** @param {import("./progress.js").DialogProps} props */
 export function DrainDialog({ object: node, onClose }) {
-  const [pods, setPods] = useState(/** @type {any[] | null} */ (null));
-  return pods
-    ? html`<${Draining} node=${node} pods=${pods} onClose=${onClose} />`
-    : html`<${DrainPlan} node=${node} onAccept=${setPods} onClose=${onClose} />`;
+  const [drain, setDrain] = useState(/** @type {any} */ (null));
+  return drain
+    ? html`<${Draining} node=${node} started=${drain} onClose=${onClose} />`
+    : html`<${DrainPlan} node=${node} onStart=${setDrain} onClose=${onClose} />`;
 }
 
-/** @param {{node: any, onAccept: (pods: any[]) => void, onClose: () => void}} props */
-function DrainPlan({ node, onAccept, onClose }) {
-  const first = useLoaded(() => readPlan(node));
-  const [latest, setLatest] = useState(/** @type {Plan | null} */ (null));
-  const plan = /** @type {Plan} */ (latest ?? first.value);
+/** @param {any} node */
+function pathOfDrains(node) {
+  return `kubernetes/decube/v1/drains/${node.metadata.name}`;
+}
+
+/** @param {string} path @param {string[]} uids the pods whose losses the user has accepted */
+function post(path, uids) {
+  const rules = { ignore_daemonsets: true, accepted_uids: uids };
+  return call(path, { method: "POST", body: { rules } });
+}
+
+/** @param {{node: any, onStart: (drain: any) => void, onClose: () => void}} props */
+function DrainPlan({ node, onStart, onClose }) {
+  const readPods = async () => (await post(`${pathOfDrains(node)}/preview`, [])).pods;
+  const first = useLoaded(readPods);
+  const [latest, setLatest] = useState(/** @type {any[] | null} */ (null));
+  const pods = latest ?? first.value;
   // Consent is for the pods that the user saw: "RISK UID".
   const [consents, setConsents] = useState(/** @type {string[]} */ ([]));
-  const consentsFor = (of, risk) => of[risk].map(({ metadata }) => `${risk} ${metadata.uid}`);
+  const having = (of, risk) => of.filter(({ reasons }) => reasons.includes(risk));
+  const consentsFor = (of, risk) => having(of, risk).map(({ uid }) => `${risk} ${uid}`);
   const accepts = (of, risk) => consentsFor(of, risk).every((key) => consents.includes(key));
   const acceptsAll = (of) => Object.keys(RISKS).every((risk) => accepts(of, risk));
   const toggle = (risk, isOn) => {
     const others = consents.filter((key) => !key.startsWith(risk));
-    setConsents(isOn ? [...others, ...consentsFor(plan, risk)] : others);
+    setConsents(isOn ? [...others, ...consentsFor(pods, risk)] : others);
   };
   const start = async () => {
-    await cordon(node, true);
-    // Until the cordon, more pods could arrive.
-    const final = await readPlan(node);
-    setLatest(final);
-    if (!acceptsAll(final)) throw new Error("the node is cordoned, but new pods need your consent");
-    onAccept(final.evicted);
+    const current = await readPods();
+    setLatest(current);
+    if (!acceptsAll(current)) throw new Error("new pods need your consent");
+    const accepted = current.filter(({ action }) => action === "block").map(({ uid }) => uid);
+    onStart(await post(pathOfDrains(node), accepted));
     return false;
   };
-  const consent = ([risk, describe]) =>
-    plan[risk].length > 0 &&
-    html`<label key=${risk} class="note warning consent">
-      <input type="checkbox" checked=${accepts(plan, risk)}
+  const consent = ([risk, describe]) => {
+    const affected = having(pods, risk);
+    if (!affected.length) return null;
+    return html`<label key=${risk} class="note warning consent">
+      <input type="checkbox" checked=${accepts(pods, risk)}
         onChange=${(event) => toggle(risk, event.target.checked)} />
-      <span>${describe(counted(plan[risk].length))}: ${namesOf(plan[risk])}</span></label>`;
+      <span>${describe(counted(affected.length))}: ${namesOf(affected)}</span></label>`;
+  };
   return html`<${Confirm} title="Drain ${node.metadata.name}?" action="Drain" isDestructive
-      isDisabled=${!plan || !acceptsAll(plan)} onConfirm=${start} onClose=${onClose}>
+      isDisabled=${!pods || !acceptsAll(pods)} onConfirm=${start} onClose=${onClose}>
     ${first.failure && html`<${Problem} failure=${first.failure} />`}
-    ${!plan && !first.failure && html`<p>Loading…</p>`}
-    ${plan && html`<${PlanSummary} plan=${plan} />${Object.entries(RISKS).map(consent)}`}
+    ${!pods && !first.failure && html`<p>Loading…</p>`}
+    ${pods && html`<${PlanSummary} pods=${pods} />${Object.entries(RISKS).map(consent)}`}
     <${Consequences} change=${{ type: "drain", node: node.metadata.name }} />
   <//>`;
 }
 
-/** @param {{plan: Plan}} props */
-function PlanSummary({ plan: { evicted, skipped } }) {
+/** @param {{pods: any[]}} props */
+function PlanSummary({ pods }) {
+  const evicted = pods.filter(({ action }) => action !== "skip");
+  const staying = pods.filter(({ reasons }) => ["DaemonSet", "Static"].includes(reasons[0]));
   const evicts = `evicts ${counted(evicted.length)} as disruption budgets allow: ${namesOf(evicted)}`;
   return html`<p>This cordons the node${evicted.length ? ` and ${evicts}` : ". It has no pods to evict"}.</p>
     ${
-      skipped.length > 0 &&
-      html`<p class="soft">Pods of DaemonSets and static pods stay: ${namesOf(skipped)}.</p>`
+      staying.length > 0 &&
+      html`<p class="soft">Pods of DaemonSets and static pods stay: ${namesOf(staying)}.</p>`
     }`;
 }
 
-function nameOf({ metadata }) {
-  return `${metadata.namespace}/${metadata.name}`;
+function nameOf({ namespace, name }) {
+  return `${namespace}/${name}`;
 }
 
 /** @param {any[]} pods */
@@ -90,35 +107,54 @@ function namesOf(pods) {
   return pods.slice(0, NAMES_MAX).map(nameOf).join(", ") + more;
 }
 
-/** @param {{node: any, pods: any[], onClose: () => void}} props */
-function Draining({ node, pods, onClose }) {
-  const [evictions, setEvictions] = useState(/** @type {Eviction[]} */ ([]));
-  const [end, setEnd] = useState(/** @type {{failure?: Error} | null} */ (null));
-  const running = useMemo(() => new AbortController(), []);
+function isActive({ phase }) {
+  return phase === "Pending" || phase === "Running";
+}
+
+/** Return the record of a drain as it changes, and the error of the last read. */
+function useDrain(path, started) {
+  const [state, setState] = useState({ drain: started, failure: /** @type {any} */ (null) });
   useEffect(() => {
-    evictAll(node, pods, setEvictions, running.signal).then(
-      () => setEnd({}),
-      (failure) => running.signal.aborted || setEnd({ failure }),
-    );
-    return () => running.abort();
-  }, []);
-  useLeaveWarning(!end);
-  const stop = () => {
-    running.abort();
-    setEnd({ failure: new Error("you stopped the drain") });
-  };
-  const done = evictions.filter(({ state }) => state === "Evicted").length;
+    const reading = new AbortController();
+    const follow = async () => {
+      for (let drain = started; isActive(drain);) {
+        try {
+          drain = await call(`${path}?wait`, { signal: reading.signal });
+          setState({ drain, failure: null });
+        } catch (failure) {
+          if (reading.signal.aborted) return;
+          setState({ drain, failure });
+          if (!(failure instanceof Failure && OUTAGE_STATUSES.includes(failure.status))) return;
+          await new Promise((done) => setTimeout(done, RETRY_MS));
+        }
+      }
+    };
+    void follow();
+    return () => reading.abort();
+  }, [path]);
+  return state;
+}
+
+/** @param {{node: any, started: any, onClose: () => void}} props */
+function Draining({ node, started, onClose }) {
+  const path = `${pathOfDrains(node)}/${started.id}`;
+  const { drain, failure } = useDrain(path, started);
+  const stopping = useTask();
+  const stop = () => stopping.run("Stop", () => call(`${path}/cancel`, { method: "POST" }));
+  const { pods } = drain.progress;
+  const done = pods.filter(({ state }) => TONES[state] === "good").length;
   const text = `${done} of ${counted(pods.length)} evicted`;
-  const [label, status] = !end
-    ? ["Draining.", busy(text, done, pods.length)]
-    : end.failure
-      ? ["Not drained.", { tone: "bad", text: `${text}: ${end.failure.message}` }]
-      : ["Drained.", { tone: "good", text }];
+  const [label, status] = isActive(drain)
+    ? ["Draining.", busy(pods.length ? text : "cordoning the node", done, pods.length)]
+    : drain.phase === "Succeeded"
+      ? ["Drained.", { tone: "good", text }]
+      : ["Not drained.", { tone: "bad", text: `${text}: ${drain.errors.join("; ")}` }];
   const isReady = node.status?.conditions?.some(
     (condition) => condition.type === "Ready" && condition.status === "True",
   );
   const states = Object.keys(TONES);
-  const sorted = evictions.toSorted((a, b) => states.indexOf(a.state) - states.indexOf(b.state));
+  const sorted = pods.toSorted((a, b) => states.indexOf(a.state) - states.indexOf(b.state));
+  const problem = stopping.failure ?? failure;
   return html`<${Dialog} title="Drain of ${node.metadata.name}" onClose=${onClose}>
     <p class="progress" role="status"><${Progress} label=${label} status=${status} /></p>
     ${
@@ -128,12 +164,14 @@ function Draining({ node, pods, onClose }) {
         ${" "}or is deleted.</p>`
     }
     <ul class="content results" tabindex="0" aria-label="Pods">${sorted.map(
-      ({ pod, state, message }) => html`<li key=${pod.metadata.uid}>
-        <span>${nameOf(pod)}</span><${State} tone=${TONES[state]}>${state}<//>
-        ${message && html`<p class="soft">${message}</p>`}</li>`,
+      (pod) => html`<li key=${pod.uid}>
+        <span>${nameOf(pod)}</span><${State} tone=${TONES[pod.state]}>${pod.state}<//>
+        ${pod.message && html`<p class="soft">${pod.message}</p>`}</li>`,
     )}</ul>
-    <p class="soft">${end ? "The node stays cordoned until you uncordon it." : "Closing this stops the drain."}</p>
-    <div class="buttons"><button ref=${focused} onClick=${end ? onClose : stop}>
-      ${end ? "Close" : "Stop"}</button></div>
+    ${problem && html`<${Problem} failure=${problem} />`}
+    <p class="soft">${isActive(drain) ? "The drain continues when you close this." : "The node stays cordoned until you uncordon it."}</p>
+    <div class="buttons">
+      ${isActive(drain) && html`<button onClick=${stop} aria-busy=${stopping.isRunning}>Stop</button>`}
+      <button ref=${focused} onClick=${onClose}>Close</button></div>
   <//>`;
 }

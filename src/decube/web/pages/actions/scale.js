@@ -7,6 +7,7 @@ import { toObject } from "../core/router.js";
 import { patchObject, pathOfObject } from "../core/writes.js";
 import { Problem } from "../show/basics.js";
 import { Confirm, useLoaded } from "../show/dialog.js";
+import { BoundClaims } from "./claims.js";
 import { ScaleProgress } from "./progress.js";
 
 const AUTOSCALERS = commonKind(
@@ -35,6 +36,8 @@ export function ScaleDialog({ kind, object, onClose, onStart }) {
     );
   };
   const isZero = replicas !== "" && Number(replicas) === 0;
+  const target = { group: kind.group, resource: kind.resource, namespace, name };
+  const mayLoseClaims = kind.resource === "statefulsets" && /^\d+$/.test(replicas);
   return html`<${Confirm} title="Scale ${name}" action=${isZero ? "Scale to zero" : "Scale"}
       isDestructive=${isZero} onConfirm=${confirm} onClose=${onClose}>
     <p><label>Replicas <input type="number" required autofocus min="0" max=${REPLICAS_MAX}
@@ -42,6 +45,10 @@ export function ScaleDialog({ kind, object, onClose, onStart }) {
       onInput=${(event) => setTyped(event.target.value)} /></label>
       ${current !== undefined && html` <span class="soft">now ${current}</span>`}</p>
     ${isZero && html`<p class="note danger">All its pods will be deleted.</p>`}
+    ${
+      mayLoseClaims &&
+      html`<${BoundClaims} key=${replicas} target=${{ ...target, replicas: Number(replicas) }} />`
+    }
     ${mayList && html`<${AutoscalerWarning} kind=${kind} object=${object} />`}
     ${
       owner &&

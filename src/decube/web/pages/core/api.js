@@ -29,6 +29,16 @@ export class Failure extends Error {
   get needsSignIn() {
     return this.status === 401 || (this.status === 403 && !token());
   }
+
+  /**
+   * Whether a write has failed because an object with this name does not exist. Kubernetes'
+   * admission says that only in the message.
+   * @param {string} name
+   */
+  isMissing(name) {
+    const says = /not found|was found/.test(this.message) && this.message.includes(name);
+    return [403, 404].includes(this.status) && says;
+  }
 }
 
 /** Whether the server responded with an error. A watch then starts with a new list. @param {unknown} error */
@@ -71,7 +81,14 @@ export async function request(path, { method = "GET", body, type, accept, signal
   const content = body instanceof Blob ? body : JSON.stringify(body, rejectRounded);
   let response;
   try {
-    response = await fetch(base + path, { method, headers, body: content, signal });
+    // A browser's cache would store logs, and repeat a request while an earlier one still streams.
+    response = await fetch(base + path, {
+      method,
+      headers,
+      body: content,
+      signal,
+      cache: "no-store",
+    });
   } catch (error) {
     if (signal?.aborted) throw error;
     throw new Failure(0, "the server does not respond");

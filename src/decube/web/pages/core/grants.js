@@ -5,8 +5,10 @@ import { token } from "./session.js";
 import { Source, shared } from "./source.js";
 
 export const ALL = "*";
-export const ADMINISTRATORS = "system:masters";
+export const OWNER = "system:owner";
 const OWN_GROUP = "decube";
+/** Nothing in these groups is an object that a user stores. */
+const WITHOUT_OBJECTS = [OWN_GROUP, "authentication.k8s.io", "authorization.k8s.io"];
 const CACHED_MS = 30_000;
 
 /** @typedef {{verbs?: string[], apiGroups?: string[], resources?: string[], resourceNames?: string[]}} Rule */
@@ -14,12 +16,14 @@ const CACHED_MS = 30_000;
 
 class Grants {
   /**
-   * @param {{user: string, groups: string[]}} identity
+   * @param {{user: string, is_on?: boolean, teams?: string[]}} identity
    * @param {{rules: Rule[], namespaces?: Record<string, Rule[]>}} response
    */
-  constructor({ user, groups }, { rules, namespaces = {} }) {
+  constructor({ user, is_on: isOn = true, teams = [] }, { rules, namespaces = {} }) {
     this.user = user;
-    this.groups = groups;
+    this.defaultNamespace = teams.length === 1 ? teams[0] : "default";
+    /** While access control is off, jobs are only for the owner, whatever the roles say. */
+    this.isAdmittedToJobs = isOn || user === OWNER;
     this.rules = rules;
     this.namespaces = new Map(Object.entries(namespaces));
   }
@@ -29,15 +33,33 @@ class Grants {
     return this.mayRead("jobs", true) || this.mayRead("runs", true);
   }
 
-  /** @param {string[]} groups */
-  isInAny(groups) {
-    return groups.some((group) => this.groups.includes(group));
+  /** Whether the user may create any object of Kubernetes' API, anywhere. */
+  get createsObjects() {
+    const creates = (/** @type {Rule} */ { verbs = [], apiGroups = [], resources = [] }) =>
+      (verbs.includes("create") || verbs.includes(ALL)) &&
+      apiGroups.some((group) => !WITHOUT_OBJECTS.includes(group)) &&
+      resources.some((resource) => !resource.includes("/"));
+    return [this.rules, ...this.namespaces.values()].flat().some(creates);
+  }
+
+  get listsNodes() {
+    return this.rules.some((rule) => applies(rule, "list", "nodes", ""));
   }
 
   /** Return whether any rule lets the user read a resource. @param {string} resource @param {boolean} isNamespaced */
   mayRead(resource, isNamespaced) {
     const rules = [this.rules, ...(isNamespaced ? this.namespaces.values() : [])].flat();
     return rules.some((rule) => applies(rule, "list", resource) || applies(rule, "get", resource));
+  }
+
+  /**
+   * Return the namespaces in which a resource can be listed, or none if it can in the whole cluster.
+   * @param {{group: string, resource: string}} kind
+   */
+  namespacesToList({ group, resource }) {
+    const allows = (rule) => applies(rule, "list", resource, group) && !rule.resourceNames?.length;
+    if (this.rules.some(allows)) return [];
+    return [...this.namespaces].filter(([, rules]) => rules.some(allows)).map(([name]) => name);
   }
 
   /**
@@ -64,14 +86,19 @@ class Grants {
 }
 
 /** @param {Rule} rule @param {string} verb @param {string} resource */
-function applies({ verbs = [], apiGroups = [], resources = [] }, verb, resource) {
+function applies(
+  { verbs = [], apiGroups = [], resources = [] },
+  verb,
+  resource,
+  group = OWN_GROUP,
+) {
   const has = (values, value) => values.includes(value) || values.includes(ALL);
-  return has(verbs, verb) && has(apiGroups, OWN_GROUP) && has(resources, resource);
+  return has(verbs, verb) && has(apiGroups, group) && has(resources, resource);
 }
 
 /** Without a session, or without the right to ask, the response to each request decides. */
 const UNKNOWN = { rules: [{ verbs: [ALL], apiGroups: [ALL], resources: [ALL] }] };
-const NOBODY = { user: "", groups: [] };
+const NOBODY = { user: "" };
 
 /** @type {{loading: Promise<Grants>, expiresMs: number} | null} */
 let cached = null;
@@ -94,8 +121,7 @@ async function requestGrants() {
     const [identity, rules] = await Promise.all(paths.map((path) => call(path)));
     return new Grants(identity, rules);
   } catch (error) {
-    // A server of an earlier release rejects the parameter.
-    if ([400, 403].includes(/** @type {any} */ (error).status)) return new Grants(NOBODY, UNKNOWN);
+    if (/** @type {any} */ (error).status === 403) return new Grants(NOBODY, UNKNOWN);
     cached = null;
     throw error;
   }
@@ -104,8 +130,12 @@ async function requestGrants() {
 class CurrentGrants extends Source {
   /** @type {Grants | null} */
   value = null;
+  #isSignedIn = false;
 
   async follow() {
+    // What held before a sign-in says nothing about the user.
+    if (token() && !this.#isSignedIn) this.value = null;
+    this.#isSignedIn = Boolean(token());
     this.value = await readGrants();
     this.changed();
     await new Promise((done) => setTimeout(done, CACHED_MS));

@@ -16,12 +16,14 @@ export function beside(name, workflow) {
 }
 
 /** Return a path of the API with the namespace of a job or schedule. @param {string} path @param {string} name */
-export function inNamespaceOf(path, name) {
+export function inNamespaceOf(path, name, query = {}) {
   const namespace = namespaceOf(name);
-  return namespace ? `${path}?${new URLSearchParams({ namespace })}` : path;
+  const all = String(new URLSearchParams(namespace ? { ...query, namespace } : query));
+  return all ? `${path}?${all}` : path;
 }
 
 /** Return the path of a job or schedule in the API. @param {string} resource @param {string} name */
-export function pathOfNamed(resource, name, suffix = "") {
-  return inNamespaceOf(`api/v1/${resource}/${encodeURIComponent(shortName(name))}${suffix}`, name);
+export function pathOfNamed(resource, name, suffix = "", query = {}) {
+  const path = `api/v1/${resource}/${encodeURIComponent(shortName(name))}${suffix}`;
+  return inNamespaceOf(path, name, query);
 }

@@ -4,9 +4,11 @@ import { lines } from "./lines.js";
 import { Source, shared } from "./source.js";
 import { parseExactJson } from "./yaml.js";
 
-const METADATA = "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io";
+export const METADATA = "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io";
 const TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io";
 const END = "k8s.io/initial-events-end";
+/** For an object that the user may get but not watch, as a team's own namespace. */
+const POLL_MS = 5_000;
 /** A watch with these parameters starts with the existing objects, up to a bookmark with the annotation `END`. */
 const FROM_NOW = { sendInitialEvents: "true", resourceVersionMatch: "NotOlderThan" };
 
@@ -225,6 +227,7 @@ export class WatchedObject extends Source {
   /** @type {any} null while it does not exist */
   object = null;
   hasExisted = false;
+  #mayWatch = true;
 
   /**
    * @param {Kind} kind @param {string} namespace @param {string} name
@@ -249,6 +252,17 @@ export class WatchedObject extends Source {
       if (!(error instanceof Failure && error.status === 404)) throw error;
       this.#show(null);
     }
+    try {
+      if (this.#mayWatch) await this.#watch(options);
+      else await new Promise((done) => setTimeout(done, POLL_MS));
+    } catch (error) {
+      if (!(error instanceof Failure && error.status === 403)) throw error;
+      this.#mayWatch = false;
+    }
+  }
+
+  /** @param {{signal: AbortSignal, accept?: string}} options */
+  async #watch(options) {
     // Not from the revision of the object, which is compacted unless it has just changed.
     const query = new URLSearchParams({
       watch: "1",

@@ -100,7 +100,7 @@ export class List extends Source {
       next = response.continue ?? "";
       if (query.has("limit") && items.length >= Number(query.get("limit"))) break;
     }
-    return { items, isCut: next !== "" };
+    return { items, isCut: next !== "", next };
   }
 }
 
@@ -119,6 +119,9 @@ export function list(resource, query = "") {
 
 /** Jobs, runs or schedules, from all scopes in which the user may read them. @extends {List<any>} */
 class ScopedList extends List {
+  /** For runs: the value of `continue` that lists the older ones, or "". */
+  next = "";
+
   /** @param {AbortSignal} signal */
   async read(signal) {
     const query = new URLSearchParams(this.query);
@@ -131,9 +134,17 @@ class ScopedList extends List {
     const parts = await Promise.all(
       scopes.slice(0, SCOPES_MAX).map((scope) => this.#readScope(scope, signal)),
     );
-    const items = parts.flatMap((part) => part.items);
-    // The ids of runs have one length, and grow with time.
-    if (this.resource === "runs") items.sort((a, b) => (a.id < b.id ? 1 : -1));
+    let items = parts.flatMap((part) => part.items);
+    if (this.resource === "runs") {
+      // The ids of runs have one length, and grow with time. Below the end of one scope's pages,
+      // the list would have gaps.
+      this.next =
+        parts
+          .map(({ next }) => next)
+          .sort()
+          .at(-1) ?? "";
+      items = items.filter(({ id }) => id >= this.next).sort((a, b) => (a.id < b.id ? 1 : -1));
+    }
     this.items = items.slice(0, Number(query.get("limit") ?? items.length));
     this.isCut = scopes.length > SCOPES_MAX || parts.some((part) => part.isCut);
     this.isDenied = !scopes.length;
@@ -143,7 +154,7 @@ class ScopedList extends List {
   /** @param {import("./grants.js").Scope} scope @param {AbortSignal} signal */
   async #readScope({ namespace, name }, signal) {
     if (name && this.resource !== "runs") {
-      return { items: await this.#readNamed(namespace, name, signal), isCut: false };
+      return { items: await this.#readNamed(namespace, name, signal), isCut: false, next: "" };
     }
     const query = new URLSearchParams(this.query);
     query.set("namespace", namespace);
@@ -174,11 +185,13 @@ class ScopedList extends List {
  * Like `list`, for what can belong to a namespace.
  * @param {"jobs" | "jobsources" | "runs" | "schedules"} resource
  * @param {Record<string, string>} [filters] empty ones are left out, but an empty `namespace` is global
+ * @returns {ScopedList}
  */
 export function scopedList(resource, { namespace = ALL, ...filters } = {}) {
   const filled = Object.entries(filters).filter(([, value]) => value);
   const query = String(new URLSearchParams([["namespace", namespace], ...filled]));
-  return sharedList(`${resource}?${query}`, () => new ScopedList(resource, query));
+  const found = sharedList(`${resource}?${query}`, () => new ScopedList(resource, query));
+  return /** @type {ScopedList} */ (found);
 }
 
 /** The role of the server and its peers, as a list with one item. @extends {List<any>} */

@@ -1,6 +1,7 @@
 // What servers keep outside the store: the history of usage, and the last logs of deleted pods.
 import { call } from "./api.js";
-import { Source } from "./source.js";
+import { useMemo } from "./html.js";
+import { Source, useSource } from "./source.js";
 
 export const MONITORING = "kubernetes/decube/v1/monitoring";
 
@@ -26,4 +27,9 @@ export class Polled extends Source {
       await new Promise((done) => setTimeout(done, this.intervalMs));
     }
   }
+}
+
+/** Follow a response. @param {string} path @param {number} intervalMs */
+export function usePolled(path, intervalMs) {
+  return useSource(useMemo(() => new Polled(path, intervalMs), [path]));
 }

@@ -2,7 +2,6 @@
 // authorizes each request.
 import { call } from "./api.js";
 import { useEffect, useState } from "./html.js";
-import { namespaceOf, shortName } from "./job_names.js";
 import { onSession, token } from "./session.js";
 
 const REVIEWS = "kubernetes/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
@@ -62,19 +61,6 @@ export function useAllowed(...accesses) {
     };
   }, [key]);
   return result.key === key ? result.isAllowed : undefined;
-}
-
-/**
- * Like `useAllowed`, for the runs of a job. A role can name the job, or one of its runs.
- * @param {string} verb @param {string} resource such as "runs/approve"
- * @param {string} job its full name @param {string} [runId]
- */
-export function useAllowedForJob(verb, resource, job, runId) {
-  const access = { verb, group: OWN_GROUP, resource, namespace: namespaceOf(job) };
-  const forJob = useAllowed({ ...access, name: shortName(job) });
-  const dependsOnRun = forJob === false && runId;
-  const forRun = useAllowed(...(dependsOnRun ? [{ ...access, name: runId }] : []));
-  return dependsOnRun ? forRun : forJob;
 }
 
 /**

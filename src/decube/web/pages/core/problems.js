@@ -1,9 +1,25 @@
 // What needs attention. The server evaluates it, and sends the whole list after each change.
 import { lines } from "./lines.js";
+import { to, toObject } from "./router.js";
 import { Source, shared } from "./source.js";
 
 /** The server's maximum. */
 const MARKED_MAX = 1_000;
+/** The views of DeCube's own resources. The server itself and its certificates have none. */
+const VIEWS = {
+  alertreceivers: "alerts",
+  applications: "applications",
+  backups: "backups",
+  clusters: "clusters",
+  executors: "executors",
+  images: "images",
+  jobsources: "jobs",
+  keys: "keys",
+  machineplans: "operations",
+  replication: "standbys",
+  schedules: "schedules",
+  snapshots: "snapshots",
+};
 
 /**
  * @typedef {object} Problem
@@ -71,4 +87,18 @@ export function problemsOfKind({ resource, group, isNamespaced }, namespace) {
     limit: String(MARKED_MAX),
   });
   return sources(String(query), () => new Problems(query));
+}
+
+/** The problems of one area in a namespace. @param {string} source such as "backups" @param {string} namespace */
+export function problemsOfSource(source, namespace) {
+  const query = new URLSearchParams({ source, namespace, limit: String(MARKED_MAX) });
+  return sources(String(query), () => new Problems(query));
+}
+
+/** Return the address of what has a problem, or "" if no view shows it. @param {Problem} problem */
+export function addressOf({ group, resource, namespace = "", name }) {
+  if (group !== undefined) return toObject({ group, resource }, { namespace, name });
+  if (resource === "runs") return to(["runs", name]);
+  if (resource === "applications" && namespace) return to([resource, namespace, name]);
+  return Object.hasOwn(VIEWS, resource) ? to([VIEWS[resource]], { namespace }) : "";
 }

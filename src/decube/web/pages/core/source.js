@@ -154,14 +154,14 @@ export function shared() {
 }
 
 /**
- * Render a component again whenever a source changes.
- * @template {Source} S
+ * Render a component again whenever a source changes, if there is one.
+ * @template {Source | null} S
  * @param {S} source
  * @returns {S}
  */
 export function useSource(source) {
   const [, draw] = useState(0);
   // A normal effect runs after the next frame, and would miss a change until then.
-  useLayoutEffect(() => source.subscribe(() => draw((count) => count + 1)), [source]);
+  useLayoutEffect(() => source?.subscribe(() => draw((count) => count + 1)), [source]);
   return source;
 }

@@ -1,7 +1,7 @@
 // Creates the objects of a text in their order, like `kubectl create -f`.
-import { call, callExactly } from "../core/api.js";
+import { call, callExactly, Failure } from "../core/api.js";
 import { kinds } from "../core/kinds.js";
-import { pathOf } from "../core/kubernetes.js";
+import { METADATA, pathOf } from "../core/kubernetes.js";
 import { toObject } from "../core/router.js";
 import { withWriteOptions } from "../core/writes.js";
 import { objectText } from "../core/yaml.js";
@@ -19,14 +19,21 @@ const DISCOVERY_RETRY_MS = 250;
  * @property {string} label its kind and name
  * @property {string} [preview] the result of its dry run; none if it needs an earlier object
  * @property {string} [href] its page, once it is created
+ * @property {Receipt} [receipt] likewise
  * @property {import("./documents.js").LineError[]} [errors]
  */
 
 /**
- * Check all objects with a server-side dry run. Throws `Rejection`.
- * @param {string} text @param {string} namespace for objects that name none
+ * An object that an earlier attempt has created.
+ * @typedef {{source: string, path: string, uid: string, href: string, label: string}} Receipt
  */
-export async function review(text, namespace) {
+
+/**
+ * Check all objects with a server-side dry run, except those with a receipt. Throws `Rejection`.
+ * @param {string} text @param {string} namespace for objects that name none
+ * @param {Receipt[]} receipts
+ */
+export async function review(text, namespace, receipts) {
   const documents = parseDocuments(text).flatMap((document) => document.flatten());
   if (!documents.length || documents.length > OBJECTS_MAX) {
     throw new Rejection([{ message: `the text must have 1 to ${OBJECTS_MAX} objects` }]);
@@ -35,6 +42,15 @@ export async function review(text, namespace) {
   const items = [];
   for (const document of documents) {
     const item = { document, label: labelOf(document.object) };
+    const source = sourceOf(document.object, namespace);
+    const isUnused = (receipt) => !items.some((earlier) => earlier.receipt === receipt);
+    const receipt = receipts.find(
+      (candidate) => candidate.source === source && isUnused(candidate),
+    );
+    if (receipt && (await stillExists(receipt))) {
+      items.push({ document, label: receipt.label, href: receipt.href, receipt });
+      continue;
+    }
     try {
       const { stored } = await post(document.object, namespace, true);
       items.push({ ...item, label: labelOf(stored), preview: objectText(stored) });
@@ -61,12 +77,27 @@ export async function create(items, namespace, report) {
       // Its page needs its kind, which can be new. After a failure, the periodic read finds it.
       if (!kinds.find(kind.resource, kind.group)) await kinds.read().catch(() => {});
       const href = toObject(kind, stored.metadata);
-      Object.assign(item, { href, label: labelOf(stored), errors: [] });
+      const { namespace: own, name, uid } = stored.metadata;
+      const [source, label] = [sourceOf(item.document.object, namespace), labelOf(stored)];
+      const receipt = { source, path: pathOf(kind, own, name), uid, href, label };
+      Object.assign(item, { href, label, receipt, errors: [] });
     } catch (error) {
       item.errors = errorsOf(item.document, error);
     }
     report();
   }
+}
+
+function sourceOf(object, namespace) {
+  return JSON.stringify([object, object.metadata?.namespace || namespace]);
+}
+
+/** @param {Receipt} receipt */
+function stillExists({ path, uid }) {
+  return call(path, { accept: METADATA }).then(
+    ({ metadata }) => metadata.uid === uid,
+    (failure) => failure.status !== 404,
+  );
 }
 
 function labelOf({ kind, metadata }) {
@@ -79,12 +110,11 @@ function errorsOf(document, failure) {
 }
 
 /** Whether a dry run failed only because an earlier object does not exist yet. */
-function needs({ kind }, { document: { object: earlier } }, { status, message }) {
+function needs({ kind }, { document: { object: earlier } }, failure) {
   if (earlier.kind === "CustomResourceDefinition") {
-    return status === undefined && earlier.spec?.names?.kind === kind;
+    return failure.status === undefined && earlier.spec?.names?.kind === kind;
   }
-  const isMissing = [403, 404].includes(status) && /not found|was found/.test(message);
-  return isMissing && message.includes(earlier.metadata?.name);
+  return failure instanceof Failure && failure.isMissing(earlier.metadata?.name);
 }
 
 async function post(object, namespace, isDryRun) {

@@ -12,6 +12,7 @@ import {
   nullYaml11Tag,
   parseEvents,
 } from "../libraries/js-yaml.js";
+import { invalidQuantities } from "./quantities.js";
 
 /** @typedef {{line?: number, message: string, isSyntax?: boolean}} LineError */
 
@@ -78,6 +79,8 @@ export class YamlDocument {
    */
   errorsOf({ message, causes = [] }) {
     if (causes.some(({ field }) => field)) return causes.map((cause) => this.#errorOf(cause));
+    const quantities = /quantities must match/.test(message) ? invalidQuantities(this.object) : [];
+    if (quantities.length) return quantities.map((cause) => this.#errorOf(cause));
     const unknown = [...message.matchAll(/unknown field "(.*?)"/g)];
     if (unknown.length) {
       return unknown.map(([text, field]) => ({ line: this.lineOf(field), message: text }));

@@ -38,9 +38,9 @@ export function count(value) {
 const GOOD =
   /^(running|succeeded|completed?|ready|active|bound|available|healthy|true|connected|synced)$/i;
 const BAD =
-  /fail|error|lost|backoff|crash|oom|notready|unhealthy|evicted|killed|unknown|false|warning|timed|not ready/i;
+  /fail|error|lost|backoff|crash|oom|notready|unhealthy|evicted|killed|unknown|false|warning|timed|not ready|damaged|^missing/i;
 const BUSY =
-  /pending|queued|starting|creating|terminating|progress|waiting|schedulingdisabled|stopping/i;
+  /pending|queued|starting|creating|terminating|progress|waiting|schedulingdisabled|stopping|partial|stalled/i;
 
 /** Return the class for a state. @param {string} state */
 export function toneOf(state) {
@@ -78,7 +78,7 @@ export function Problem({ failure }) {
   // Bob and bob are different users.
   const text = user && message.startsWith(user) ? message : sentence(message);
   return html`<div class="problem" role="alert">
-    <p>${text.replace(/\.$/, "")}.</p>
+    <p>${withCommands(text.replace(/\.$/, ""))}.</p>
     ${failure.hint && html`<p class="soft">${withCommands(failure.hint)}</p>`}
   </div>`;
 }

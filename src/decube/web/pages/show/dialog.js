@@ -112,13 +112,3 @@ export function useLoaded(load) {
   }, []);
   return result;
 }
-
-/** Let the browser ask before it closes the page. @param {boolean} isOn */
-export function useLeaveWarning(isOn) {
-  useLayoutEffect(() => {
-    if (!isOn) return;
-    const warn = (event) => event.preventDefault();
-    addEventListener("beforeunload", warn);
-    return () => removeEventListener("beforeunload", warn);
-  }, [isOn]);
-}

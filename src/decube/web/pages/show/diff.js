@@ -108,7 +108,7 @@ function collapse(lines) {
   /** @type {(Line | number)[]} */
   const rows = [];
   for (let start = 0, end = 0; start < lines.length; start = end + 1) {
-    for (end = start; lines[end]?.mark === " "; ) end += 1;
+    for (end = start; lines[end]?.mark === " ";) end += 1;
     const from = start && start + CONTEXT_LINES;
     const to = end === lines.length ? end : end - CONTEXT_LINES;
     if (to - from > 1) rows.push(...lines.slice(start, from), to - from, ...lines.slice(to, end));

@@ -1,9 +1,11 @@
 // A streaming log viewer with a search. Only the end of a long log stays in the page.
 
 import { Failure, request } from "../core/api.js";
+import { download } from "../core/download.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../core/html.js";
 import { LINE_LENGTH_MAX, LINES_MAX } from "../core/logs.js";
 import { Problem } from "./basics.js";
+import { useTask } from "./dialog.js";
 import { visible } from "./text.js";
 
 const DRAW_MS = 100;
@@ -15,8 +17,19 @@ function readable(line) {
   return visible(line.replace(COLOURS, "").replace(/\r$/, ""));
 }
 
-/** @param {{path: string, name: string}} props `path` responds with text, possibly without an end */
-export function Log({ path, name }) {
+/** Return the end of a line that is too long, with a mark. @param {string} line */
+function shortened(line) {
+  return line.length > LINE_LENGTH_MAX ? `…${line.slice(1 - LINE_LENGTH_MAX)}` : line;
+}
+
+/**
+ * @param {object} props
+ * @param {string} props.path responds with text, possibly without an end
+ * @param {string} props.name
+ * @param {{path: string, file: string}} [props.whole] from where all of it can be downloaded
+ */
+export function Log({ path, name, whole }) {
+  const saving = useTask();
   const [lines, setLines] = useState(/** @type {string[]} */ ([]));
   const [failure, setFailure] = useState(/** @type {any} */ (null));
   const [isOpen, setIsOpen] = useState(true);
@@ -40,8 +53,7 @@ export function Log({ path, name }) {
         if (done) return;
         const [first, ...more] = decoder.decode(value, { stream: true }).split("\n");
         const added = [(kept.at(-1) ?? "") + first, ...more];
-        const cut = added.map((line) => line.slice(-LINE_LENGTH_MAX));
-        kept = [...kept.slice(0, -1), ...cut].slice(-LINES_MAX);
+        kept = [...kept.slice(0, -1), ...added.map(shortened)].slice(-LINES_MAX);
       }
     };
     follow()
@@ -57,9 +69,11 @@ export function Log({ path, name }) {
       clearInterval(timer);
     };
   }, [path, attempt]);
+  const save = ({ path, file }) => saving.run(`Log of ${name}`, () => download(path, file));
   const status = html`<span class="soft">${isOpen ? "live" : !failure && "complete"}</span>
-    ${!isOpen && html`<button onClick=${() => setAttempt(attempt + 1)}>Read again</button>`}`;
-  return html`<${LogLines} name=${name} lines=${lines} tools=${status} failure=${failure} />`;
+    ${!isOpen && html`<button onClick=${() => setAttempt(attempt + 1)}>Read again</button>`}
+    ${whole && html`<button aria-busy=${saving.isRunning} onClick=${() => void save(whole)}>Download</button>`}`;
+  return html`<${LogLines} name=${name} lines=${lines} tools=${status} failure=${failure ?? saving.failure} />`;
 }
 
 /**

@@ -2,7 +2,7 @@
 // the current view, the state of the server, and who is signed in.
 import { call, signOut } from "../core/api.js";
 import { setDraftOwner } from "../core/drafts.js";
-import { grants } from "../core/grants.js";
+import { grants, OWNER } from "../core/grants.js";
 import { html, render, useEffect, useState } from "../core/html.js";
 import { showHelp } from "../core/keys.js";
 import { problems } from "../core/problems.js";
@@ -12,11 +12,11 @@ import { token, useSession } from "../core/session.js";
 import { useSource } from "../core/source.js";
 import { count, signInAddress } from "./basics.js";
 
-/** The owner of the server's data directory, who needs no account. */
-const OWNER = "system:owner";
-
 /** The resource that each view lists. */
 const RESOURCES = {
+  "#/alerts": "teamalerts",
+  "#/backups": "backups",
+  "#/images": "images",
   "#/jobs": "jobs",
   "#/runs": "runs",
   "#/schedules": "schedules",
@@ -95,7 +95,8 @@ function Health({ state, failure }) {
   const trouble = state ? troubleOf(state) : "";
   const name = state?.node.node_id ?? document.body.dataset.node;
   // Anonymous users may not read the state while access control is on.
-  if (failure?.status === 401 || failure?.status === 403) return html`<a href="#/">${name}</a>`;
+  const isDenied = failure?.status === 401 || failure?.status === 403;
+  if (isDenied || !(state || failure)) return html`<a href="#/">${name}</a>`;
   const word = failure ? "No response" : trouble ? "Unhealthy" : "Healthy";
   return html`<a href="#/" title=${trouble}>
     <strong class=${word === "Healthy" ? "good" : "bad"}>${word}</strong> ${name}</a>`;
@@ -106,8 +107,12 @@ function useAllowedLinks() {
   const own = useSource(grants()).value;
   useEffect(() => {
     for (const link of side.querySelectorAll("a")) {
-      const resource = RESOURCES[link.hash] ?? CLUSTER_RESOURCES[link.hash];
-      if (resource) link.hidden = own?.mayRead(resource, link.hash in RESOURCES) === false;
+      if (link.hash === "#/create") link.hidden = own?.createsObjects === false;
+      if (link.hash === "#/kubernetes/core/nodes") link.hidden = own?.listsNodes === false;
+      const [namespaced, ofCluster] = [RESOURCES[link.hash], CLUSTER_RESOURCES[link.hash]];
+      if (!namespaced && !ofCluster) continue;
+      const mayRead = (resource, isNamespaced) => resource && own?.mayRead(resource, isNamespaced);
+      link.hidden = own !== null && !mayRead(namespaced, true) && !mayRead(ofCluster, false);
     }
     for (const heading of side.querySelectorAll("h2")) {
       heading.hidden = !heading.parentElement?.querySelector("a:not([hidden])");

@@ -1,7 +1,6 @@
 // The buttons that change an object. Each appears only if the user may do all that it needs.
 import { DeleteDialog } from "../actions/delete.js";
 import { DrainDialog } from "../actions/drain.js";
-import { cordon } from "../actions/eviction.js";
 import { followRollout, Progress } from "../actions/progress.js";
 import { RestartDialog, RollbackDialog } from "../actions/rollout.js";
 import { ScaleDialog } from "../actions/scale.js";
@@ -118,7 +117,7 @@ function rollbackAction(kind, object) {
 function cordonAction(kind, node) {
   const isCordoned = Boolean(node.spec?.unschedulable);
   const run = async () => {
-    await cordon(node, !isCordoned);
+    await patchObject(kind, node, { spec: { unschedulable: !isCordoned || null } });
     return isCordoned
       ? completed("Uncordoned.", "the node accepts pods again")
       : completed("Cordoned.", "the node accepts no new pods");

@@ -1,7 +1,6 @@
 // The problems that need attention, each with its cause and a link to its object.
 import { html, useState } from "../core/html.js";
-import { problems } from "../core/problems.js";
-import { to, toObject } from "../core/router.js";
+import { addressOf, problems } from "../core/problems.js";
 import { token } from "../core/session.js";
 import { useSource } from "../core/source.js";
 import {
@@ -18,16 +17,6 @@ import { Age } from "../show/time.js";
 /** @typedef {import("../core/problems.js").Problem} Problem */
 
 const SHOWN_MAX = 10;
-/** The views of DeCube's own resources. Certificates and the server itself have none. */
-const VIEWS = {
-  alertreceivers: "alerts",
-  clusters: "clusters",
-  jobsources: "jobs",
-  keys: "keys",
-  replication: "standbys",
-  schedules: "schedules",
-  snapshots: "snapshots",
-};
 
 export function Attention() {
   const { items, total, errors, hidden, isLoaded, failure } = useSource(problems());
@@ -38,8 +27,10 @@ export function Attention() {
   const unseen = hidden.length > 0 && html`<${Unseen} areas=${hidden} />`;
   if (!total) {
     // Without a connection, the last result says nothing about the present.
-    const calm = !failure && html`<p class="calm">Nothing needs attention.</p>`;
-    return html`<section class="attention">${unseen || calm}</section>`;
+    const subject = unseen ? "Nothing that you may see" : "Nothing";
+    const isCalm = !failure && (!unseen || Boolean(token()));
+    return html`<section class="attention">
+      ${isCalm && html`<p class="calm">${subject} needs attention.</p>`}${unseen}</section>`;
   }
   return html`<section class="attention ${errors ? "" : "warnings"}"><h2>Needs attention</h2>
     <ul>${shown.map((problem) => html`<${Row} problem=${problem} />`)}</ul>
@@ -67,16 +58,7 @@ function Row({ problem }) {
     <span>${href ? html`<a href=${href}>${label}</a>` : label}
       ${namespace && html` <span class="soft">in ${namespace}</span>`}</span>
     <${Reason} problem=${problem} />
-    <span class="why">${sentence(visible(message))}
+    <span class="why">${withCommands(sentence(visible(message)))}
       ${since && html` <span class="soft">(<${Age} of=${since} /> ago)</span>`}
       ${step && html`<small class="soft">${withCommands(sentence(visible(step)))}</small>`}</span></li>`;
-}
-
-/** @param {Problem} problem */
-function addressOf({ group, resource, namespace, name }) {
-  if (group !== undefined) {
-    return toObject({ group, resource }, { namespace, name });
-  }
-  if (resource === "runs") return to(["runs", name]);
-  return Object.hasOwn(VIEWS, resource) ? to([VIEWS[resource]]) : "";
 }

@@ -1,10 +1,8 @@
 // Jobs, their runs, and the machines that run them.
 import { call, Failure } from "../core/api.js";
-import { ADMINISTRATORS, grants } from "../core/grants.js";
 import { html, useState } from "../core/html.js";
 import { inNamespaceOf, namespaceOf, pathOfNamed, shortName } from "../core/job_names.js";
 import { list, scopedList } from "../core/lists.js";
-import { useAllowedForJob } from "../core/permissions.js";
 import { to, useGo } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { Heading, Problem, State, Waiting } from "../show/basics.js";
@@ -12,25 +10,29 @@ import { useLoaded, useTask } from "../show/dialog.js";
 import { ageColumn, DataTable, stateColumn } from "../show/table.js";
 import { Age } from "../show/time.js";
 import { Duration, secondsOf } from "./duration.js";
+import { useActions } from "./jobs/allowed.js";
 import { MachinePicker, NO_MACHINES, useComputedChoices } from "./jobs/choices.js";
 import { JobFacts, stateOf } from "./jobs/facts.js";
 import {
   chosenNamespace,
   chosenRunFilters,
+  chosenStart,
   emptyTextOf,
   NamespaceFilter,
   RunFilters,
+  RunPages,
 } from "./jobs/filters.js";
 import { GitSources } from "./jobs/git_sources.js";
+import { useLastRuns } from "./jobs/last_runs.js";
 import { filledIn, isAtField, Parameters } from "./jobs/parameters.js";
+import { useStartOnce } from "./jobs/starting.js";
 import { StepGraph } from "./step_graph.js";
 
 export function Jobs() {
   const namespace = chosenNamespace();
   const jobs = useSource(scopedList("jobs", { namespace }));
   const runs = useSource(scopedList("runs", { namespace }));
-  const lastRuns = new Map(runs.items.toReversed().map((run) => [run.job, run]));
-  const lastOf = (job) => lastRuns.get(job.name);
+  const lastOf = useLastRuns(jobs.items, runs);
   const columns = [
     { name: "Name", value: (job) => job.name },
     {
@@ -38,7 +40,7 @@ export function Jobs() {
       value: (job) => stateOf(lastOf(job) ?? { state: "" }),
       isState: true,
       width: 20,
-      cell: (job) => html`<${LastRun} run=${lastOf(job)} isCut=${runs.isCut} />`,
+      cell: (job) => html`<${LastRun} run=${lastOf(job)} />`,
     },
     { name: "Description", value: (job) => job.description },
     { name: "Image or command", value: actionOf },
@@ -58,9 +60,9 @@ function actionOf({ steps, image_name: image, command }) {
   return image || command.join(" ");
 }
 
-/** @param {{run: any, isCut: boolean}} props `isCut`: older runs were not read */
-function LastRun({ run, isCut }) {
-  if (!run) return html`<span class="soft">${isCut ? "not among the latest" : "–"}</span>`;
+/** @param {{run: any}} props */
+function LastRun({ run }) {
+  if (!run) return html`<span class="soft">${run === null ? "–" : "…"}</span>`;
   return html`<a class="quiet" href=${to(["runs", run.id])}><${State}>${stateOf(run)}<//></a>
     ${" "}<span class="soft"><${Age} of=${run.created_at} /> ago</span>`;
 }
@@ -104,25 +106,22 @@ async function upload(file, job) {
   return (await call(inNamespaceOf(`api/v1/uploads/${hex}/content`, job), options)).argument;
 }
 
-/** Return whether the user has a role to run a job, and is in its groups. @param {any} job */
-function useMayRun({ name, authorized_groups: groups }) {
-  const hasRole = useAllowedForJob("create", "runs", name);
-  const own = useSource(grants()).value;
-  if (!hasRole || !groups?.length) return hasRole;
-  return own ? !own.user || own.isInAny([...groups, ADMINISTRATORS]) : undefined;
-}
-
 /** @param {{job: any}} props */
 function RunForm({ job }) {
   const task = useTask();
   const go = useGo();
-  const mayRun = useMayRun(job);
+  const startOnce = useStartOnce();
+  const actions = useActions("jobs", job.name, job.resource_version);
+  const mayRun = actions.allows("run");
+  const [openedGeneration] = useState(job.generation);
   const parameters = job.env_vars.args ?? [];
   const computedFor = useComputedChoices(job);
   const [machines, setMachines] = useState(NO_MACHINES);
   /** @param {SubmitEvent} event */
   const submit = (event) => {
     event.preventDefault();
+    // Enter submits a form also without its button.
+    if (!mayRun) return;
     const filled = filledIn(/** @type {HTMLFormElement} */ (event.target), parameters);
     void task.run(`Run ${job.name}`, async () => {
       const values = await Promise.all(
@@ -132,10 +131,13 @@ function RunForm({ job }) {
         ]),
       );
       const choice = job.choose_machines && { ...machines, selector: machines.selector.trim() };
-      const { run } = await call(inNamespaceOf("api/v1/runs", job.name), {
-        method: "POST",
-        body: { job: job.name, arguments: Object.fromEntries(values), machines: choice },
-      });
+      const body = { job: job.name, arguments: Object.fromEntries(values), machines: choice };
+      const { run } = await startOnce(body, (key) =>
+        call(inNamespaceOf("api/v1/runs", job.name), {
+          method: "POST",
+          body: { ...body, idempotency_key: key },
+        }),
+      );
       go(to(["runs", run.id]));
     });
   };
@@ -143,7 +145,9 @@ function RunForm({ job }) {
     <${Parameters} parameters=${parameters} computedFor=${computedFor} failure=${task.failure} />
     ${job.choose_machines && html`<${MachinePicker} job=${job} choice=${machines} onChange=${setMachines} />`}
     ${mayRun && html`<button class="primary" aria-busy=${task.isRunning}>Run</button>`}
-    ${mayRun === false && html`<p class="soft">Your roles do not allow running jobs like this one.</p>`}
+    ${job.generation !== openedGeneration && html`<p class="note warning" role="status">This job was published again. The fields keep their values, and Run starts the new definition.</p>`}
+    ${actions.denied.run && html`<p class="soft">${actions.denied.run}.</p>`}
+    ${actions.failure && html`<${Problem} failure=${actions.failure} />`}
     ${task.failure && !isAtField(task.failure, parameters) && html`<${Problem} failure=${task.failure} />`}
   </form>`;
 }
@@ -159,10 +163,15 @@ export function RunTable({ job }) {
   const scope = job
     ? { namespace: namespaceOf(job), job: shortName(job) }
     : { namespace: chosenNamespace(), job: "" };
-  const runs = useSource(scopedList("runs", { ...scope, ...filters }));
+  const runs = useSource(scopedList("runs", { ...scope, ...filters, continue: chosenStart() }));
+  const which = runs.isCut
+    ? "none of the runs read so far"
+    : chosenStart()
+      ? "no older run"
+      : "no run";
   const empty = Object.values(filters).some(Boolean)
-    ? "No run matches the filters."
-    : "There are no runs.";
+    ? `The filters match ${which}.`
+    : `There are no ${chosenStart() && "older "}runs.`;
   const columns = [
     ...(job ? [] : [{ name: "Job", value: (run) => run.job }]),
     { name: "Run", value: (run) => run.id },
@@ -192,6 +201,7 @@ export function RunTable({ job }) {
   return html`${job && html`<div class="filters"><${RunFilters} /></div>`}
     <${Waiting} source=${runs}>
     <${DataTable} name="runs" columns=${columns} rows=${runs.items} isCut=${runs.isCut} keyOf=${(run) => run.id}
+      tools=${html`<${RunPages} next=${runs.next} />`}
       linkOf=${(run) => to(["runs", run.id])} empty=${emptyTextOf(runs, empty)} /><//>`;
 }
 

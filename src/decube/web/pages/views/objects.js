@@ -1,13 +1,15 @@
 // All objects of one kind of Kubernetes' API.
+import { grants } from "../core/grants.js";
 import { html, useMemo } from "../core/html.js";
 import { kinds } from "../core/kinds.js";
 import { table } from "../core/kubernetes.js";
-import { problemsOfKind } from "../core/problems.js";
+import { problems as allProblems, problemsOfKind } from "../core/problems.js";
 import { setQuery, toObject } from "../core/router.js";
 import { has } from "../core/server.js";
 import { useSource } from "../core/source.js";
 import { count, Heading, Waiting } from "../show/basics.js";
 import { columnOf } from "../show/cells.js";
+import { NamespaceField } from "../show/namespace_choice.js";
 import { Reason } from "../show/reason.js";
 import { DataTable } from "../show/table.js";
 
@@ -21,6 +23,7 @@ const PROBLEM_WIDTH = 20;
 /** @param {{path: string[], query: URLSearchParams}} props */
 export function Objects({ path: [group, resource], query }) {
   const { isLoaded } = useSource(kinds);
+  const own = useSource(grants());
   const kind = kinds.find(resource, group === "core" ? "" : group);
   if (!has("kubernetes")) {
     return html`<${Heading} title=${resource} /><div class="note">
@@ -30,18 +33,24 @@ export function Objects({ path: [group, resource], query }) {
     return html`<${Heading} title=${resource} /><${Waiting} source=${kinds}>
       ${isLoaded && html`<div class="note">The server has no kind ${resource}.</div>`}<//>`;
   }
+  // The roles say which namespace to list. A member would be denied all of them.
+  if (!own.value && !own.failure) {
+    return html`<${Heading} title=${plural(kind)} /><${Waiting} source=${own} />`;
+  }
   return html`<${OfKind} key=${group + resource} kind=${kind} query=${query} />`;
 }
 
 /** @param {{kind: Kind, query: URLSearchParams}} props */
 function OfKind({ kind, query }) {
-  const namespace = query.get("namespace") ?? "";
+  const own = useSource(grants()).value?.namespacesToList(kind);
+  const namespace = query.get("namespace") || (kind.isNamespaced && own?.[0]) || "";
   const selector = query.get("labels") ?? "";
   const isOnlyBad = query.get("only") === "unhealthy";
   const source = useSource(table(kind, namespace, selector));
   const health = useSource(problemsOfKind(kind, namespace));
   const problems = useMemo(
-    () => new Map(health.items.map((problem) => [keyOf(problem), problem])),
+    // Of an object's problems, the first is the most severe.
+    () => new Map(health.items.toReversed().map((problem) => [keyOf(problem), problem])),
     [health.items],
   );
   const rows = useMemo(
@@ -51,19 +60,14 @@ function OfKind({ kind, query }) {
   );
   // With `value`, each change of the list would replace what is typed and not entered yet.
   const tools = html`
-    ${
-      kind.isNamespaced &&
-      html`<input type="text" placeholder="All namespaces" aria-label="Namespace"
-      key=${`namespace ${namespace}`} defaultValue=${namespace}
-      onChange=${(event) => setQuery({ namespace: event.target.value.trim() })} />`
-    }
+    ${kind.isNamespaced && html`<${NamespaceField} chosen=${namespace} choices=${own} />`}
     <input type="text" placeholder="Labels: app=web" aria-label="Label selector"
       key=${`labels ${selector}`} defaultValue=${selector}
       onChange=${(event) => setQuery({ labels: event.target.value.trim() })} />
     <label><input type="checkbox" checked=${isOnlyBad}
       onChange=${() => setQuery({ only: isOnlyBad ? "" : "unhealthy" })} /> only unhealthy</label>`;
   const gap = gapOf(health);
-  const calm = gap || !health.isLoaded ? "No problem is known yet." : "All are healthy.";
+  const calm = gap || !health.isLoaded ? "No problem is known yet." : html`<${NoneMarked} />`;
   const needsNamespace = source.failure?.status === 403 && kind.isNamespaced && !namespace;
   return html`
     <${Heading} title=${plural(kind)} />
@@ -73,6 +77,13 @@ function OfKind({ kind, query }) {
       <${ObjectTable} kind=${kind} definitions=${source.columns} rows=${rows} tools=${tools}
         problems=${problems} empty=${isOnlyBad ? calm : undefined} />
     <//>`;
+}
+
+/** The problem of another object, such as a failed backup, can concern these too. */
+function NoneMarked() {
+  const { total, hidden, isLoaded } = useSource(allProblems());
+  if (isLoaded && !total && !hidden.length) return "All are healthy.";
+  return html`No problem names one of these.${total > 0 && html` The <a href="#/">overview</a> has other problems.`}`;
 }
 
 /** @param {{namespace?: string, name: string}} object */
@@ -97,7 +108,7 @@ function gapOf({ items, total, failure }) {
  *   rows: Row[],
  *   problems?: Map<string, Problem>,
  *   tools?: any,
- *   empty?: string,
+ *   empty?: any,
  * }} props
  */
 export function ObjectTable({ kind, definitions, rows, problems, tools, empty }) {

@@ -3,6 +3,7 @@ import { grants } from "../core/grants.js";
 import { html } from "../core/html.js";
 import { NODES, PODS, table } from "../core/kubernetes.js";
 import { list, replication, scopedList } from "../core/lists.js";
+import { useAllowed } from "../core/permissions.js";
 import { plainPods } from "../core/plain_pods.js";
 import { to, toKind, toObject } from "../core/router.js";
 import { has, server } from "../core/server.js";
@@ -32,7 +33,7 @@ export function Overview() {
   const { state, failure } = useSource(server);
   const own = useSource(grants());
   // After a failure, the card says what is wrong.
-  const hasRuns = has("jobs") && Boolean(own.value?.mayRead("runs", true) ?? own.failure);
+  const hasRuns = has("jobs") && Boolean(own.value ? seesRuns(own.value) : own.failure);
   if (failure?.status === 403 && token()) {
     return html`<${Heading} title="Overview" /><${Attention} />
       ${hasRuns && html`<div class="cards"><${Runs} /></div>`}
@@ -45,7 +46,7 @@ export function Overview() {
       ${
         state &&
         html`<div class="cards">
-          ${has("kubernetes") ? html`<${Pods} /><${Nodes} />` : html`<${OtherPods} />`}
+          ${has("kubernetes") ? html`<${KubernetesCards} key=${token()} />` : html`<${OtherPods} />`}
           ${hasRuns && html`<${Runs} />`}
           <${Store} state=${state} />
           ${state.node.role !== "none" && html`<${Peers} />`}
@@ -54,6 +55,20 @@ export function Overview() {
         <${Activity} />`
       }
     <//>`;
+}
+
+/** @param {any} own the user's grants */
+function seesRuns(own) {
+  return own.isAdmittedToJobs && own.mayRead("runs", true);
+}
+
+/** The pods and nodes of the whole cluster, which a member of a team may not list. */
+function KubernetesCards() {
+  const seesPods = useAllowed({ verb: "list", group: "", resource: "pods" });
+  const seesNodes = useAllowed({ verb: "list", group: "", resource: "nodes" });
+  // Without a session, the cards ask for a sign-in.
+  if (!token()) return html`<${Pods} /><${Nodes} />`;
+  return html`${seesPods && html`<${Pods} />`}${seesPods && seesNodes && html`<${Nodes} />`}`;
 }
 
 /** @param {{title: string, href?: string, source?: any, children?: any}} props */

@@ -10,6 +10,7 @@ import {
   table,
 } from "../core/kubernetes.js";
 import { selectorText } from "../core/object_list.js";
+import { useAllowed } from "../core/permissions.js";
 import { toKind, toObject } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { toneOf } from "../show/basics.js";
@@ -116,7 +117,7 @@ function RelatedDiagram({ object, between = [] }) {
   const { metadata, kind } = object;
   const fields = kind === "Pod" ? selectorOfName(metadata.name) : "";
   const source = useSource(table(PODS, metadata.namespace, podSelectorOf(object), fields));
-  const nodes = useSource(table(NODES));
+  const nodeStateOf = useNodeStates();
   const ids = new Set([metadata.uid, ...between.map((row) => row.metadata.uid)]);
   const pods = [...source.rows.values()]
     .filter((row) => [row.metadata.uid, ...ownersOf(row)].some((uid) => ids.has(uid)))
@@ -129,11 +130,18 @@ function RelatedDiagram({ object, between = [] }) {
   const owners = new Set(pods.flatMap(ownersOf));
   // Old ReplicaSets stay for a rollback, without pods.
   const busy = between.filter((row) => owners.has(row.metadata.uid));
-  const stateOf = (name) => {
+  const columns = columnsOf(object, busy, pods, nodeStateOf);
+  if (columns.length < 2) return null;
+  return html`<h2>Related</h2><${Diagram} columns=${columns} label="Related objects" />`;
+}
+
+/** Return a function that gives the state of a node, or "" to a user who may not watch nodes. */
+function useNodeStates() {
+  const isAllowed = useAllowed({ verb: "watch", group: "", resource: "nodes" });
+  const nodes = table(NODES);
+  useSource(isAllowed ? nodes : null);
+  return (/** @type {string} */ name) => {
     const found = nodes.list.find((row) => row.metadata.name === name);
     return found ? nodes.cell(found, "Status") : "";
   };
-  const columns = columnsOf(object, busy, pods, stateOf);
-  if (columns.length < 2) return null;
-  return html`<h2>Related</h2><${Diagram} columns=${columns} label="Related objects" />`;
 }

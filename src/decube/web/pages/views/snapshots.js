@@ -5,15 +5,19 @@ import { list } from "../core/lists.js";
 import { IfAllowed } from "../core/permissions.js";
 import { server } from "../core/server.js";
 import { useSource } from "../core/source.js";
-import { count, Heading, Problem, sentence, size, Waiting } from "../show/basics.js";
+import { count, Heading, Problem, sentence, size, Waiting, withCommands } from "../show/basics.js";
 import { useTask } from "../show/dialog.js";
 import { ageColumn, DataTable, stateColumn } from "../show/table.js";
+import { visible } from "../show/text.js";
 
 const PATH = "api/v1/snapshots";
 const LOOK_MS = 300;
+/** For each kind and outcome, so that many runs hide no role. */
+const CONSEQUENCES_MAX = 20;
 
+/** @typedef {{kind: string, name: string, outcome: string, message: string}} Consequence */
 /** @typedef {{text: string, progress?: number}} Activity */
-/** @typedef {{text: string, isBad?: boolean, errors?: string[]}} Result */
+/** @typedef {{text: string, isBad?: boolean, errors?: string[], consequences?: Consequence[]}} Result */
 
 /** Wait before the progress is read again. */
 function pause() {
@@ -62,10 +66,13 @@ function verified(snapshot, result) {
   return { text: `${found}. ${read}.` };
 }
 
-/** @param {any} snapshot @returns {Result} */
-function restored(snapshot, { restored_revision }) {
-  const text = `All data is as in ${nameOf(snapshot)}`;
-  return { text: `${text}. The store continues at revision ${restored_revision}.` };
+/** @param {{snapshot: any, consequences: Consequence[]}} planned @returns {Result} */
+function restored({ snapshot, consequences: planned }, { restored_revision, consequences = [] }) {
+  // Runs may have advanced since the dry run, so the later entry counts.
+  const all = [...planned, ...consequences];
+  const latest = new Map(all.map((entry) => [`${entry.kind}/${entry.name}`, entry]));
+  const text = `${nameOf(snapshot)} is restored. The store continues at revision ${restored_revision}.`;
+  return { text, consequences: [...latest.values()] };
 }
 
 export function Snapshots() {
@@ -74,9 +81,10 @@ export function Snapshots() {
   const [chosen, setChosen] = useState(/** @type {any} */ (null));
   const [result, setResult] = useState(/** @type {any} */ (null));
   const task = useTask();
-  /** @param {string} text @param {(show: (progress: number) => void) => Promise<Result>} work */
+  /** @param {string} text @param {(show: (progress: number) => void) => Promise<Result?>} work */
   const act = async (text, work) => {
     setResult(null);
+    setChosen(null);
     setActivity({ text });
     const show = (progress) => setActivity({ text, progress });
     await task.run(text, async () => setResult(await work(show)));
@@ -84,7 +92,7 @@ export function Snapshots() {
     source.refresh();
   };
   /** Wait for the response to an action, and show its progress until then. */
-  const responseOf = (snapshot, action, show) => {
+  const responseOf = (snapshot, action, show, body) => {
     let isOver = false;
     const follow = async () => {
       for (;;) {
@@ -96,16 +104,22 @@ export function Snapshots() {
       }
     };
     void follow();
-    const response = call(`${PATH}/${snapshot.id}/${action}`, { method: "POST" });
+    const response = call(`${PATH}/${snapshot.id}/${action}`, { method: "POST", body });
     return response.finally(() => (isOver = true));
   };
   const verify = (snapshot) =>
     act(`Checking ${nameOf(snapshot)}`, async (show) =>
       verified(snapshot, await responseOf(snapshot, "verify", show)),
     );
-  const restore = (snapshot) =>
-    act(`Restoring ${nameOf(snapshot)}`, async (show) =>
-      restored(snapshot, await responseOf(snapshot, "restore", show)),
+  const planRestore = (snapshot) =>
+    act(`Checking ${nameOf(snapshot)}`, async (show) => {
+      const { consequences = [] } = await responseOf(snapshot, "restore", show, { dry_run: true });
+      setChosen({ snapshot, consequences });
+      return null;
+    });
+  const restore = (planned) =>
+    act(`Restoring ${nameOf(planned.snapshot)}`, async (show) =>
+      restored(planned, await responseOf(planned.snapshot, "restore", show)),
     );
   const isBusy = activity !== null;
   const columns = [
@@ -118,7 +132,7 @@ export function Snapshots() {
       cell: (snapshot) => size(snapshot.size_bytes),
     },
     { name: "Revision", value: (snapshot) => Number(snapshot.etcd_revision) },
-    { name: "Kind", value: (snapshot) => (snapshot.anonymous ? "anonymous" : snapshot.kind) },
+    { name: "Kind", value: (snapshot) => snapshot.kind },
     {
       name: "Actions",
       value: () => "",
@@ -127,7 +141,7 @@ export function Snapshots() {
       <${IfAllowed} verb="get" resource="snapshots/verify" name=${snapshot.id}>
         <button disabled=${isBusy} onClick=${() => void verify(snapshot)}>Verify</button><//>
       <${IfAllowed} verb="create" resource="snapshots/restore" name=${snapshot.id}>
-        <button disabled=${isBusy} class="danger" onClick=${() => setChosen(snapshot)}>Restore…</button><//>`,
+        <button disabled=${isBusy} class="danger" onClick=${() => void planRestore(snapshot)}>Restore…</button><//>`,
     },
   ];
   return html`<${Heading} title="Snapshots"><${IfAllowed} verb="create" resource="snapshots">
@@ -138,11 +152,7 @@ export function Snapshots() {
     ${result && html`<${Outcome} ...${result} />`}
     ${
       chosen &&
-      html`<${Confirm} snapshot=${chosen} close=${() => setChosen(null)}
-      restore=${() => {
-        setChosen(null);
-        void restore(chosen);
-      }} />`
+      html`<${Confirm} ...${chosen} close=${() => setChosen(null)} restore=${() => void restore(chosen)} />`
     }
     <${Waiting} source=${source}>
       <${DataTable} name="snapshots" columns=${columns} rows=${source.items} isCut=${source.isCut}
@@ -170,21 +180,43 @@ function Progress({ text, progress }) {
 }
 
 /** @param {Result} props */
-function Outcome({ text, isBad, errors = [] }) {
+function Outcome({ text, isBad, errors = [], consequences = [] }) {
   return html`<div class="note ${isBad ? "danger" : "success"}" role="status">${text}
-    ${errors.length > 0 && html`<ul>${errors.map((error) => html`<li>${sentence(error)}</li>`)}</ul>`}</div>`;
+    ${errors.length > 0 && html`<ul>${errors.map((error) => html`<li>${sentence(error)}</li>`)}</ul>`}
+    <${Affected} consequences=${consequences} /></div>`;
 }
 
-/** @param {{snapshot: any, restore: () => void, close: () => void}} props */
-function Confirm({ snapshot, restore, close }) {
+/** What a restore does besides replacing data. @param {{consequences: Consequence[]}} props */
+function Affected({ consequences }) {
+  if (consequences.length === 0) return null;
+  const groupOf = ({ kind, outcome }) => `${kind}, ${outcome}`;
+  const line = ({ kind, name, message }) =>
+    html`<li><strong>${kind}/${visible(name)}</strong>: ${withCommands(visible(message))}</li>`;
+  const lines = [...new Set(consequences.map(groupOf))].map((group) => {
+    const entries = consequences.filter((entry) => groupOf(entry) === group);
+    const more = entries.length - CONSEQUENCES_MAX;
+    return html`${entries.slice(0, CONSEQUENCES_MAX).map(line)}${
+      more > 0 &&
+      html`<li><details><summary>${count(more)} more: ${group}</summary>
+        <ul>${entries.slice(CONSEQUENCES_MAX).map(line)}</ul></details></li>`
+    }`;
+  });
+  const hasRoles = consequences.some(({ kind }) => /^(cluster)?role(binding)?$/.test(kind));
+  return html`<p>The restore affects:</p><ul>${lines}</ul>
+    ${hasRoles && html`<p>Roles, bindings and subjects that were removed do not come back.</p>`}`;
+}
+
+/** @param {{snapshot: any, consequences: Consequence[], restore: () => void, close: () => void}} props */
+function Confirm({ snapshot, consequences, restore, close }) {
   const { state } = useSource(server);
   const lost = (state?.store.revision ?? 0) - Number(snapshot.etcd_revision);
   const name = nameOf(snapshot);
   return html`<div class="note danger" role="alertdialog" aria-label="Restore ${name}">
     <h2>Restore ${name}?</h2>
-    <p>All data becomes as it was on ${new Date(snapshot.created_at).toLocaleString()}.
-      ${" "}<strong>${lost > 0 ? `About ${count(lost)}` : "All"} later changes will be lost.</strong>
+    <p>The data goes back to ${new Date(snapshot.created_at).toLocaleString()}.
+      ${" "}<strong>${lost > 1 ? `About ${count(lost)}` : "All"} later changes will be lost.</strong>
       ${" "}Watches start again, and leases get their full time.</p>
+    <${Affected} consequences=${consequences} />
     <p><button class="danger" onClick=${restore}>Replace all data</button>
       ${" "}<button onClick=${close} ref=${focused}>Keep the data</button></p>
   </div>`;

@@ -1,16 +1,16 @@
 // The steps of a workflow's run: approvals, the graph, and the machines or items and the log of one step.
-import { call } from "../core/api.js";
-import { html, useState } from "../core/html.js";
+import { html } from "../core/html.js";
 import { beside } from "../core/job_names.js";
 import { runWithSteps } from "../core/lists.js";
-import { useAllowedForJob } from "../core/permissions.js";
-import { to, useGo } from "../core/router.js";
+import { to } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { DescriptionList, Pairs, Problem, State } from "../show/basics.js";
-import { Confirm, useTask } from "../show/dialog.js";
+import { useTask } from "../show/dialog.js";
 import { visible } from "../show/text.js";
 import { Duration } from "./duration.js";
+import { useActions } from "./jobs/allowed.js";
 import { Approval } from "./jobs/approval.js";
+import { Retry } from "./jobs/retry.js";
 import { keyOf, linkToRun, StepRuns } from "./jobs/step_runs.js";
 import { Results, RunLog } from "./results.js";
 import { StepGraph, toneOfStep } from "./step_graph.js";
@@ -26,42 +26,32 @@ function mostInteresting(items) {
   return found.find(Boolean) ?? done ?? items[0];
 }
 
-/** @param {{run: any, steps: any[], query: URLSearchParams, canRestart: boolean}} props */
-export function Steps({ run, steps, query, canRestart }) {
+/** @param {{run: any, steps: any[], query: URLSearchParams, actions: import("./jobs/allowed.js").Actions}} props */
+export function Steps({ run, steps, query, actions }) {
   // It outlasts the approval, which disappears when another user decides first.
   const task = useTask();
   const step = steps.find(({ name }) => name === query.get("step")) ?? mostInteresting(steps);
+  const approvals = steps.filter(({ approval }) => approval);
+  const isUndecided = ({ state }) => ["WAITING", "AWAITING_APPROVAL"].includes(state);
   const linkOf = (name) => to(["runs", run.id], { step: name });
   return html`
-    ${steps
-      .filter(({ state }) => state === "AWAITING_APPROVAL")
-      .map(
-        (waiting) =>
-          html`<${Approval} key=${waiting.name} run=${run} step=${waiting} task=${task} />`,
-      )}
+    ${
+      approvals.some(isUndecided) &&
+      approvals.map(
+        (asking) =>
+          html`<${Approval} key=${asking.name} run=${run} step=${asking} task=${task} actions=${actions} />`,
+      )
+    }
     ${task.failure && html`<${Problem} failure=${task.failure} />`}
     <h2>Steps</h2>
     <${StepGraph} steps=${steps} current=${step.name} linkOf=${linkOf} />
     <div class="step-heading"><h2>Step ${step.name}</h2>
-      ${canRestart && html`<${Restart} run=${run} name=${step.name} />`}</div>
+      ${
+        actions.allows("retry_from_step") &&
+        html`<${Retry} key=${step.name} run=${run} label="Restart from this step"
+        title="Restart from ${step.name}?" action="Restart" query=${{ from_step: step.name }} />`
+      }</div>
     <${Step} key=${step.name} run=${run} step=${step} query=${query} />`;
-}
-
-/** @param {{run: any, name: string}} props */
-function Restart({ run, name }) {
-  const [isAsking, setAsking] = useState(false);
-  const go = useGo();
-  const restart = async () => {
-    const path = `api/v1/runs/${run.id}/retry?${new URLSearchParams({ from_step: name })}`;
-    go(to(["runs", (await call(path, { method: "POST" })).run.id]));
-  };
-  return html`<button onClick=${() => setAsking(true)}>Restart from this step…</button>
-    ${
-      isAsking &&
-      html`<${Confirm} title="Restart from ${name}?" action="Restart" onConfirm=${restart} onClose=${() => setAsking(false)}>
-        <p>A new run executes ${name}, the steps after it, and those that have not succeeded. It reuses the
-          ${" "}results of the others. An approval is requested again if its subject may change.</p><//>`
-    }`;
 }
 
 /** @param {{run: any, step: any, query: URLSearchParams}} props */
@@ -97,18 +87,25 @@ function Step({ run, step, query }) {
     ${hasSeveral && shown && html`<${StepRuns} step=${step} shown=${shown} linkOf=${linkOf} />`}
     ${key && isWorkflow && shown.id && html`<p><a href=${to(["runs", shown.id])}>The steps of ${name}</a></p>`}
     ${key && !hasLog && !(isWorkflow && shown.id) && html`<p class="soft">There is no log of ${name}: it has not started.</p>`}
-    ${hasLog && html`<${StepOutput} key=${shown.id} run=${{ ...shown, job: job || run.job }} name=${name} />`}`;
+    ${hasLog && html`<${StepOutput} key=${shown.id} run=${shown} name=${name} />`}`;
 }
 
 /** @param {{run: any, name: string}} props */
 function StepOutput({ run, name }) {
-  const mayRead = useAllowedForJob("get", "runs", run.job, run.id);
-  return html`${mayRead && html`<${StepResults} id=${run.id} />`}
-    <h2>Log of ${name}</h2><${RunLog} run=${run} name=${name} />`;
+  const actions = useActions("runs", run.id);
+  if (!actions.isLoaded) return actions.failure && html`<${Problem} failure=${actions.failure} />`;
+  const Output = actions.allows("read") ? OutputWithResults : LogOfStep;
+  return html`<${Output} run=${run} name=${name} actions=${actions} />`;
 }
 
-/** @param {{id: string}} props */
-function StepResults({ id }) {
-  const [found] = useSource(runWithSteps(id)).items;
-  return found && html`<${Results} run=${found.run} />`;
+/** Only the step's own run has its results and its earlier attempts. @param {{run: any, name: string, actions: any}} props */
+function OutputWithResults({ run, name, actions }) {
+  const [found] = useSource(runWithSteps(run.id)).items;
+  return html`${found && html`<${Results} run=${found.run} actions=${actions} />`}
+    <${LogOfStep} run=${{ ...run, attempts: found?.run.attempts }} name=${name} actions=${actions} />`;
+}
+
+/** @param {{run: any, name: string, actions: any}} props */
+function LogOfStep({ run, name, actions }) {
+  return html`<h2>Log of ${name}</h2><${RunLog} run=${run} name=${name} actions=${actions} />`;
 }

@@ -7,16 +7,13 @@ import { Age } from "../show/time.js";
 import { Events } from "./events.js";
 import { ObjectTable } from "./objects.js";
 import { Related } from "./related.js";
+import { Ingress } from "./summaries/ingress.js";
 import { linkTo } from "./summaries/links.js";
 import { Node } from "./summaries/node.js";
 import { PrinterColumns } from "./summaries/printer_columns.js";
 import { Service } from "./summaries/service.js";
 import { Claim, ConfigMap } from "./summaries/storage.js";
 import { Workload } from "./summaries/workload.js";
-
-/** Conditions that are good while they are false. */
-const GOOD_IF_FALSE =
-  /Pressure$|Unavailable$|Failure(Target)?$|^Failed$|^Terminating$|^(Suspended|Degraded|Stalled|Reconciling)$/;
 
 /** What matters about each kind, by group and resource. Other kinds show their printer columns. */
 const ESSENTIALS = {
@@ -32,6 +29,7 @@ const ESSENTIALS = {
   "apps/statefulsets": Workload,
   "batch/cronjobs": Workload,
   "batch/jobs": Workload,
+  "networking.k8s.io/ingresses": Ingress,
 };
 
 /** @param {{kind: import("../core/kubernetes.js").Kind, object: any}} props */
@@ -85,14 +83,13 @@ function Containers({ all }) {
   )}</ul>`;
 }
 
-/** @param {{all: any[]}} props */
+/** A condition's name does not say which status is good. The server's diagnosis names bad ones. */
 function Conditions({ all }) {
-  return html`<h2>Conditions</h2><ul class="list">${all.map((condition) => {
-    const isGood = (condition.status === "True") !== GOOD_IF_FALSE.test(condition.type);
-    return html`<li key=${condition.type}>
-      <${State} tone=${isGood ? "plain" : "bad"}>${condition.type}: ${condition.status}<//>
-      <span class="soft">${condition.message || condition.reason}</span></li>`;
-  })}</ul>`;
+  return html`<h2>Conditions</h2><ul class="list">${all.map(
+    (condition) => html`<li key=${condition.type}>
+      <${State} tone="plain">${condition.type}: ${condition.status}<//>
+      <span class="soft">${condition.message || condition.reason}</span></li>`,
+  )}</ul>`;
 }
 
 /** @param {{name: string}} props */

@@ -1,8 +1,10 @@
-// A shell in a container. The terminal and its connection load when it is opened.
+// A shell in a container. The terminal and its connection load when it is opened. The node ends the
+// shell when the connection closes, also if this page is gone.
 
 import { base, request } from "../core/api.js";
 import { html, useEffect, useRef, useState } from "../core/html.js";
 import { PODS, pathOf } from "../core/kubernetes.js";
+import { accessTo, useAllowed } from "../core/permissions.js";
 import { headerProtocols } from "../core/session.js";
 import { NotLoaded } from "../show/basics.js";
 import { useContainerPicker } from "../show/container_picker.js";
@@ -42,6 +44,14 @@ function allowStyles() {
 
 /** @param {{pod: any}} props */
 export function Terminal({ pod }) {
+  // A WebSocket starts with a GET.
+  const mayOpen = useAllowed(...["get", "create"].map((verb) => accessTo(verb, PODS, pod, "exec")));
+  if (mayOpen === false) return html`<p class="soft">You may not open a shell in this pod.</p>`;
+  return mayOpen && html`<${Shell} pod=${pod} />`;
+}
+
+/** @param {{pod: any}} props */
+function Shell({ pod }) {
   const box = useRef(/** @type {HTMLDivElement | null} */ (null));
   const { container, picker } = useContainerPicker(pod, pod.spec.containers);
   const [isOpen, setIsOpen] = useState(false);
@@ -69,7 +79,7 @@ export function Terminal({ pod }) {
       ${picker}
       <button class="primary" onClick=${() => setIsOpen(!isOpen)}>
         ${isOpen ? "Close" : "Open a shell"}</button>
-      ${isOpen && html`<span class="soft"><kbd>Shift</kbd> <kbd>Tab</kbd> leaves the terminal</span>`}
+      ${isOpen && html`<span class="soft"><kbd>Shift</kbd> <kbd>Tab</kbd> leaves the terminal. Closing it or this view ends the shell.</span>`}
     </div>
     ${hasFailed && html`<${NotLoaded} />`}
     <div class="terminal" ref=${box}></div>`;
@@ -93,12 +103,13 @@ function connect(screen, box, pod, container) {
   // The shell takes all other keys, and the keyboard needs a way out (WCAG 2.1.2).
   screen.attachCustomKeyEventHandler(({ key, shiftKey }) => !(key === "Tab" && shiftKey));
   screen.focus();
-  const query = new URLSearchParams({ container, stdin: "true", stdout: "true", tty: "true" });
+  const query = new URLSearchParams({ container });
+  for (const flag of ["stdin", "stdout", "tty", "hangup"]) query.set(flag, "true");
   for (const word of SHELL) query.append("command", word);
   const path = `${pathOf(PODS, pod.metadata.namespace, pod.metadata.name)}/exec?${query}`;
   const scheme = location.protocol === "https:" ? "wss:" : "ws:";
   const socket = new WebSocket(`${scheme}//${location.host}${base}${path}`, [
-    "v4.channel.k8s.io",
+    "v5.channel.k8s.io",
     ...headerProtocols(),
   ]);
   socket.binaryType = "arraybuffer";

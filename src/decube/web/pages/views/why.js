@@ -47,7 +47,7 @@ export function Why({ kind, object: { metadata } }) {
     ${stopped && html`<p class="soft">The search stopped: ${stopped}.</p>`}
     ${step && html`<p><strong>Next step:</strong> ${withCommands(step)}</p>`}
     ${alternative && alternative !== step && html`<p><strong>Or:</strong> ${withCommands(alternative)}</p>`}
-    ${hints.map((hint, index) => html`<p key=${index} class="soft">Also check: ${hint.kind} ${hint.name} ${hint.message}.</p>`)}
+    ${hints.map((hint, index) => html`<p key=${index} class="soft">Also check: ${hint.kind} ${hint.name} ${withCommands(hint.message)}.</p>`)}
   </section>`;
 }
 
@@ -61,5 +61,5 @@ function Cause({ cause: { kind, group, resource, namespace, name, reason, messag
   const href = toObject({ group, resource }, { namespace, name });
   const subject =
     isFirst || reason === `${kind}NotFound` ? name : html`<a href=${href}>${name}</a>`;
-  return html`<li>${isFirst ? "" : "because "}${kind} ${subject} ${message}</li>`;
+  return html`<li>${isFirst ? "" : "because "}${kind} ${subject} ${withCommands(message)}</li>`;
 }

@@ -63,7 +63,8 @@ function Merged({ name, instances }) {
     message: `cannot read the log of ${first.instance.label}: ${first.failure?.message}`,
     hint: others.length > 0 && `${others.length} more cannot be read.`,
   };
-  const status = html`<span class="soft">${extentOf(followed.length, instances.length)}</span>`;
+  const status = html`<span class="soft">${extentOf(followed.length, instances.length)}</span>
+    ${followed.length > 0 && html`<span class="soft">Each pod's own log has its earlier lines.</span>`}`;
   return html`<${LogLines} name=${name} lines=${log.texts} tools=${status} failure=${failure} />`;
 }
 

@@ -167,7 +167,7 @@ async def test_a_limit_holds_for_two_servers(store: EmbeddedStore) -> None:
 async def test_the_runs_of_a_lost_executor_start_again_elsewhere(store: EmbeddedStore) -> None:
     async with dispatching(store) as dispatcher:
         first = await FakeExecutor.connect(dispatcher, "e1")
-        await queue(store)
+        await queue(store, task=Task(command=("true",), on_lost="retry"))
         (lost,) = (await first.work(wait_s=5)).assignments
         await catch_up(store, dispatcher)
         await dispatcher.handle_lost_executors()
@@ -186,7 +186,7 @@ async def test_the_runs_of_a_lost_executor_start_again_elsewhere(store: Embedded
 async def test_a_restarted_executor_keeps_what_still_runs(store: EmbeddedStore) -> None:
     async with dispatching(store) as dispatcher:
         executor = await FakeExecutor.connect(dispatcher)
-        await queue(store, 2)
+        await queue(store, 2, task=Task(command=("true",), on_lost="retry"))
         kept, left = (await executor.work(wait_s=5)).assignments
         with pytest.raises(AlreadyExists):
             await FakeExecutor.connect(dispatcher, instance="another machine")

@@ -11,8 +11,9 @@ from tests.support.orchestrator.registries import registry_on
 from tests.support.orchestrator.teams import rule
 from tests.support.store.backends import embedded
 
+from decube.kube.docker.compose_networks import NAMES, SHARED_NAMES
 from decube.kube.errors import StatusError
-from decube.kube.kinds import INGRESSES, NAMESPACES
+from decube.kube.kinds import INGRESSES, NAMESPACES, SERVICES
 from decube.kube.metadata import with_metadata
 from decube.registry.options import WriteOptions
 from decube.registry.reservations import find_leaked_ip_and_port_allocations
@@ -104,3 +105,15 @@ async def test_a_simultaneous_change_of_another_team_fails_no_claim(claim: Claim
         other = {"metadata": {"name": "b", "labels": TEAM["labels"]}}
         overtaken.rival = partial(registry.create, NAMESPACES, other, WriteOptions())
         assert HOST in str(await claim(registry, "a"))
+
+
+async def test_only_a_service_of_no_team_has_names_in_shared_networks() -> None:
+    async with embedded() as store, registry_on(store) as registry:
+        await create_team(registry, "a")
+        await registry.create(NAMESPACES, {"metadata": {"name": "b"}}, WriteOptions())
+        for namespace, is_shared in (("new-a", False), ("b", True)):
+            names = {NAMES: "db", SHARED_NAMES: "db.bus"}
+            metadata = {"namespace": namespace, "name": "db", "annotations": names}
+            service = {"metadata": metadata, "spec": {"clusterIP": "None"}}
+            stored = str(await registry.create(SERVICES, service, WriteOptions()))
+            assert (NAMES in stored, "db.bus" in stored) == (True, is_shared)

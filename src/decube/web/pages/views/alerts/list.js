@@ -1,63 +1,48 @@
 // The alerts that fire or were just resolved, and the silences.
-import { call } from "../../core/api.js";
 import { html } from "../../core/html.js";
-import { Source, shared, useSource } from "../../core/source.js";
-import { Heading, State, sentence, Waiting, withCommands } from "../../show/basics.js";
+import { usePolled } from "../../core/monitoring.js";
+import { addressOf } from "../../core/problems.js";
+import { Heading, State, Waiting, withCommands } from "../../show/basics.js";
+import { InNamespace } from "../../show/namespace_choice.js";
+import { prose } from "../../show/prose.js";
 import { SmallTable } from "../../show/small_table.js";
 import { visible } from "../../show/text.js";
 import { Age } from "../../show/time.js";
 
+/** The leader changes alerts only every few seconds. */
 const POLL_MS = 5_000;
-
-/** The latest response of a route. The leader changes alerts only every few seconds. */
-class Polled extends Source {
-  /** @type {any} */
-  value = {};
-
-  /** @param {string} path */
-  constructor(path) {
-    super();
-    this.path = path;
-  }
-
-  /** @param {AbortSignal} signal */
-  async follow(signal) {
-    while (!signal.aborted) {
-      this.value = await call(this.path, { signal });
-      this.isLoaded = true;
-      this.failure = null;
-      this.changed();
-      await new Promise((done) => setTimeout(done, POLL_MS));
-    }
-  }
-}
-
-/** @type {(name: string, make: () => Polled) => Polled} */
-const sources = shared();
-const polled = (/** @type {string} */ path) => sources(path, () => new Polled(path));
-
+const OF_CLUSTER = { group: "decube", resource: "alerts" };
+const OF_TEAM = { group: "decube", resource: "teamalerts" };
 const OFF =
   "Alerts are off. `decube alerts receivers add` turns them on; see `decube manual alerts`.";
 
 export function Alerts() {
-  const source = useSource(polled("api/v1/alerts"));
-  const { alerts = [], receivers } = source.value;
+  return html`<${InNamespace} view=${List} lists=${OF_TEAM} listsAll=${OF_CLUSTER} />`;
+}
+
+/** @param {{namespace: string, tools: any}} props with a namespace, those of its team */
+function List({ namespace, tools }) {
+  const path = `api/v1/alerts${namespace && `/namespaces/${encodeURIComponent(namespace)}`}`;
+  const source = usePolled(path, POLL_MS);
+  const { alerts = [], receivers } = source.value ?? {};
   const firing = alerts.filter((alert) => !alert.resolved_at);
   const resolved = alerts.filter((alert) => alert.resolved_at);
-  return html`<${Heading} title="Alerts" /><${Waiting} source=${source}>
+  return html`<${Heading} title="Alerts">${namespace && tools}<//>
+    <${Waiting} source=${source}><div class="stacked">
     ${
       receivers
         ? html`<${SmallTable} title="Firing" rows=${firing.map(rowOf)} empty="No alert fires." />`
         : html`<div class="note">${withCommands(OFF)}</div>`
     }
-    <${Silences} />
+    <${Silences} path=${`${path}/silences`} />
     <${SmallTable} title="Resolved within an hour" rows=${resolved.map(rowOf)} />
-  <//>`;
+  </div><//>`;
 }
 
-function Silences() {
-  const source = useSource(polled("api/v1/alerts/silences"));
-  const rows = (source.value.silences ?? []).map(({ id, match, ends_at: end, user, comment }) => ({
+/** @param {{path: string}} props */
+function Silences({ path }) {
+  const source = usePolled(path, POLL_MS);
+  const rows = (source.value?.silences ?? []).map(({ id, match, ends_at: end, user, comment }) => ({
     Id: id,
     Matches:
       Object.entries(match)
@@ -79,11 +64,12 @@ function rowOf(alert) {
   const state = resolved ? "resolved" : alert.silenced_by ? "silenced" : alert.severity;
   const step = !resolved && problem.next_step;
   const more = total > affected.length ? ` and ${total - affected.length} more` : "";
+  const [label, href] = [visible(`${problem.kind} ${path}`), addressOf(problem)];
   return {
     State: html`<${State} tone=${state === "error" ? "bad" : "plain"}>${state}<//>`,
-    Object: visible(`${problem.kind} ${path}`),
-    Problem: html`${sentence(visible(problem.message))}
-      ${step && html`<br /><small class="soft">${withCommands(sentence(visible(step)))}</small>`}`,
+    Object: href ? html`<a href=${href}>${label}</a>` : label,
+    Problem: html`${prose(problem.message)}
+      ${step && html`<br /><small class="soft">${prose(step)}</small>`}`,
     Affected: visible(affected.join(", ")) + more,
     Age: html`<${Age} of=${resolved ?? alert.fired_at} />`,
   };

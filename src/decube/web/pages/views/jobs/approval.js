@@ -1,33 +1,39 @@
 // A step that awaits approval: what is decided on, and a form for the values that it asks for.
 import { call } from "../../core/api.js";
-import { grants } from "../../core/grants.js";
 import { html, useRef, useState } from "../../core/html.js";
 import { runWithSteps } from "../../core/lists.js";
-import { useAllowedForJob } from "../../core/permissions.js";
-import { useSource } from "../../core/source.js";
 import { visible } from "../../show/text.js";
 import { Age } from "../../show/time.js";
 import { filledIn, isAtField, Parameters } from "./parameters.js";
 
 /** @typedef {ReturnType<typeof import("../../show/dialog.js").useTask>} Task */
 
-/** @param {{run: any, step: any, task: Task}} props */
-export function Approval({ run, step, task }) {
-  const { groups, message, expires_at: expiry, allow_requester: isForRequester } = step.approval;
-  const own = useSource(grants()).value;
-  const isRequester = !isForRequester && own?.user === run.user;
-  const isApprover = own && (!own.user || (own.isInAny(groups) && !isRequester));
-  const mayApprove = useAllowedForJob("create", "runs/approve", run.job, run.id) && isApprover;
-  const mayReject = useAllowedForJob("create", "runs/reject", run.job, run.id) && isApprover;
-  return html`<section class="note approval" aria-label="Approval of ${step.name}">
+/** @param {{run: any, step: any, task: Task, actions: import("./allowed.js").Actions}} props */
+export function Approval({ run, step, task, actions }) {
+  const section = useRef(/** @type {HTMLElement | null} */ (null));
+  const [decidedPx, setDecidedPx] = useState(0);
+  if (step.state !== "AWAITING_APPROVAL") {
+    // It keeps the place of the form, so that a second click does not approve the next step.
+    const style = { minHeight: `${decidedPx}px` };
+    return decidedPx
+      ? html`<p class="note" style=${style}>Step ${step.name}: ${step.reason}.</p>`
+      : null;
+  }
+  const { groups, message, expires_at: expiry } = step.approval;
+  const mayApprove = actions.allows(`approve/${step.name}`);
+  const mayReject = actions.allows(`reject/${step.name}`);
+  const denial = !mayReject && actions.denied[`approve/${step.name}`];
+  const keepPlace = () => setDecidedPx(section.current?.offsetHeight ?? 0);
+  return html`<section ref=${section} class="note approval" aria-label="Approval of ${step.name}">
     <h2>Step ${step.name} awaits approval</h2>
     ${message && html`<p>${visible(message)}</p>`}
     <${Subject} approval=${step.approval} />
-    <p class="soft">A member of ${groups.join(" or ")} decides${!isForRequester && `, but not ${run.user}`}.
+    <p class="soft">A member of ${groups.join(" or ")} decides.
       ${expiry && html` The request expires <${Age} of=${expiry} />.`}</p>
+    ${denial && html`<p class="soft">${denial}.</p>`}
     ${
       (mayApprove || mayReject) &&
-      html`<${Decision} run=${run} step=${step} task=${task} mayApprove=${mayApprove} mayReject=${mayReject} />`
+      html`<${Decision} run=${run} step=${step} task=${task} mayApprove=${mayApprove} mayReject=${mayReject} onDecide=${keepPlace} />`
     }
   </section>`;
 }
@@ -64,8 +70,8 @@ function Subject({ approval }) {
     ${Object.keys(values).length > 0 && html`<p>This approval is requested again. Its values cannot change.</p>`}`;
 }
 
-/** @param {{run: any, step: any, task: Task, mayApprove: boolean, mayReject: boolean}} props */
-function Decision({ run, step, task, mayApprove, mayReject }) {
+/** @param {{run: any, step: any, task: Task, mayApprove: boolean, mayReject: boolean, onDecide: () => void}} props */
+function Decision({ run, step, task, mayApprove, mayReject, onDecide }) {
   const form = useRef(/** @type {HTMLFormElement | null} */ (null));
   const [comment, setComment] = useState("");
   const [invalid, setInvalid] = useState(/** @type {any} */ (null));
@@ -76,6 +82,7 @@ function Decision({ run, step, task, mayApprove, mayReject }) {
     task.run(`Step ${step.name} of run ${run.id}`, async () => {
       const path = `api/v1/runs/${run.id}/steps/${encodeURIComponent(step.name)}/${decision}`;
       setInvalid(null);
+      onDecide();
       try {
         await call(path, { method: "POST", body: { comment, values } });
       } catch (failure) {

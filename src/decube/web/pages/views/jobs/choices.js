@@ -1,18 +1,11 @@
 // What the form of a run asks the server for: computed choices, and the machines that match.
 import { call } from "../../core/api.js";
 import { html, useEffect, useState } from "../../core/html.js";
-import { shortName } from "../../core/job_names.js";
+import { pathOfNamed } from "../../core/job_names.js";
 import { Problem } from "../../show/basics.js";
 
 const TYPING_PAUSE_MS = 200;
 const REFRESH_MS = 10_000;
-
-/** Return the route of something below a job. @param {any} job @param {string} below */
-function routeOf(job, below, query = {}) {
-  const name = encodeURIComponent(shortName(job.name));
-  const all = new URLSearchParams(job.namespace ? { ...query, namespace: job.namespace } : query);
-  return `api/v1/jobs/${name}/${below}?${all}`;
-}
 
 /**
  * Read a route now and then; "" reads nothing. The last response stays until the next has arrived.
@@ -45,7 +38,7 @@ function useRefreshed(route, version) {
 /** Return a function that gives the `choices` and `error` of a parameter. @param {any} job */
 export function useComputedChoices(job) {
   const isNeeded = (job.env_vars.args ?? []).some((parameter) => parameter.choices_from);
-  const route = isNeeded ? routeOf(job, "choices") : "";
+  const route = isNeeded ? pathOfNamed("jobs", job.name, "/choices") : "";
   const { value, failure } = useRefreshed(route, job.resource_version);
   return (/** @type {string} */ name) =>
     value?.parameters.find((parameter) => parameter.name === name) ?? { error: failure?.message };
@@ -75,7 +68,8 @@ export const NO_MACHINES = { selector: "", names: /** @type {string[]} */ ([]) }
  */
 export function MachinePicker({ job, choice, onChange }) {
   const query = { selector: choice.selector.trim(), names: choice.names.join(",") };
-  const { value, failure } = useRefreshed(routeOf(job, "machines", query), job.resource_version);
+  const route = pathOfNamed("jobs", job.name, "/machines", query);
+  const { value, failure } = useRefreshed(route, job.resource_version);
   const { required, machines_max: limit } = job.choose_machines;
   const isWorkflow = job.steps.length > 0;
   const known = value?.machines ?? [];

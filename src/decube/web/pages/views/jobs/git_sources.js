@@ -1,13 +1,13 @@
 // The Git repositories that jobs come from, below the list of jobs.
 import { call } from "../../core/api.js";
 import { html, useEffect } from "../../core/html.js";
-import { inNamespaceOf, namespaceOf, shortName } from "../../core/job_names.js";
+import { pathOfNamed } from "../../core/job_names.js";
 import { scopedList } from "../../core/lists.js";
-import { IfAllowed } from "../../core/permissions.js";
 import { useSource } from "../../core/source.js";
 import { Problem, State } from "../../show/basics.js";
 import { useTask } from "../../show/dialog.js";
 import { Age } from "../../show/time.js";
+import { useActions } from "./allowed.js";
 
 /** The server sends no notice for a sync. */
 const POLL_MS = 5_000;
@@ -32,17 +32,16 @@ export function GitSources({ namespace }) {
 function GitSource({ source, onSync }) {
   const { name, url, ref, path, commit, failure, left, warnings } = source;
   const task = useTask();
+  const maySync = useActions("jobsources", name).allows("sync");
   const sync = () =>
     task.run(`Sync ${name}`, async () => {
-      const route = inNamespaceOf(`api/v1/jobsources/${shortName(name)}/sync`, name);
-      await call(`${route}${route.includes("?") ? "&" : "?"}wait=10`, { method: "POST" });
+      await call(pathOfNamed("jobsources", name, "/sync", { wait: 10 }), { method: "POST" });
       onSync();
     });
   return html`<p><strong>${name}</strong> <${State}>${source.state}<//>${" "}
       ${commit && html`at <code>${commit.slice(0, 12)}</code> for <${Age} of=${source.synced_at} /> `}
       <span class="soft">${[url, ref, path].filter(Boolean).join(" · ")}</span>${" "}
-      <${IfAllowed} verb="create" resource="jobsources/sync" namespace=${namespaceOf(name)} name=${shortName(name)}>
-        <button aria-label=${`Sync ${name}`} aria-busy=${task.isRunning} onClick=${() => void sync()}>Sync</button><//></p>
+      ${maySync && html`<button aria-label=${`Sync ${name}`} aria-busy=${task.isRunning} onClick=${() => void sync()}>Sync</button>`}</p>
     ${task.failure && html`<${Problem} failure=${task.failure} />`}
     ${failure && html`<p class="note warning">${failure.commit && `Commit ${failure.commit.slice(0, 12)} was rejected: `}${failure.message}</p>`}
     ${left.length > 0 && html`<p class="note">Kept, but not in the repository: ${left.join(", ")}</p>`}

@@ -55,19 +55,19 @@ export function Node({ object: { metadata, status = {} } }) {
   });
   const times = usage.samples.map((sample) => sample.at);
   return html`<div class="cards">${RESOURCES.map(({ name, title, format, unit }) => {
-    const allocatable = quantity(status.allocatable?.[name]);
     const values = usage.samples.map((sample) => quantity(sample.usage[name]));
     const requested = sum(pods.items.map((pod) => requestOf(pod.spec, name)));
-    const share = (
-      label,
-      value,
-    ) => html`<label>${label}: ${format(value)} of ${format(allocatable)}${unit}
-      <meter max=${allocatable} value=${value}></meter></label>`;
+    // The usage is that of the whole machine, while pods can request only a part of it.
+    const share = (label, value, totals) => {
+      const total = quantity(totals?.[name]);
+      return html`<label>${label}: ${format(value)} of ${format(total)}${unit}
+        <meter max=${total} value=${value}></meter></label>`;
+    };
     const missing = (label, { failure, isLoaded }) =>
       html`<p class="soft">${label}: ${failure?.message ?? (isLoaded ? "not reported" : "…")}</p>`;
     return html`<section class="card" key=${name}><h2>${title}</h2>
-      ${values.length ? share("Used", values.at(-1)) : missing("Used", usage)}
-      ${pods.isLoaded ? share("Requested", requested) : missing("Requested", pods)}
+      ${values.length ? share("Used", values.at(-1), status.capacity) : missing("Used", usage)}
+      ${pods.isLoaded ? share("Requested", requested, status.allocatable) : missing("Requested", pods)}
       ${
         values.length > 1 &&
         html`<${Chart} title=${title} times=${times} format=${format}

@@ -3,6 +3,7 @@ import { html } from "../../core/html.js";
 import { count, DescriptionList, size } from "../../show/basics.js";
 import { SmallTable } from "../../show/small_table.js";
 import { visible } from "../../show/text.js";
+import { LastBackups } from "../backups/last.js";
 import { linkTo } from "./links.js";
 
 const VALUE_LENGTH_MAX = 10_000;
@@ -27,7 +28,7 @@ function valueCell(text) {
 }
 
 /** @param {{object: any}} props */
-export function Claim({ object: { spec, status = {} } }) {
+export function Claim({ object: { metadata, spec, status = {} } }) {
   return html`<${DescriptionList} entries=${[
     ["Requested", spec.resources?.requests?.storage],
     ["Capacity", status.capacity?.storage],
@@ -35,5 +36,6 @@ export function Claim({ object: { spec, status = {} } }) {
     ["Volume mode", spec.volumeMode],
     ["StorageClass", linkTo("storage.k8s.io/storageclasses", spec.storageClassName) || "none"],
     ["Volume", linkTo("core/persistentvolumes", spec.volumeName)],
-  ]} />`;
+  ]} />
+    <${LastBackups} namespace=${metadata.namespace} claims=${[metadata.name]} />`;
 }

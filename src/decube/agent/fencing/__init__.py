@@ -1,0 +1,1 @@
+"""Keeps singletons and the pods of replicated volumes behind fences that the kernel closes."""

@@ -1,0 +1,1 @@
+"""What a node does when a local volume fills its disk."""

@@ -1,0 +1,1 @@
+"""A node's side of replicated volumes. `replicas/protocol.py` has the order of the messages."""

@@ -1,0 +1,1 @@
+"""The routes that list, undelete and purge deleted local volumes (`kube/deleted_volumes/`)."""

@@ -1,0 +1,1 @@
+"""Loads a Compose project, and translates it into Kubernetes objects."""

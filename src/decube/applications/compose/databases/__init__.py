@@ -1,0 +1,1 @@
+"""The translation of replicated PostgreSQL services."""

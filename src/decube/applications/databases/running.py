@@ -1,0 +1,177 @@
+"""Plans for a database that has its Cluster: updates, its health, and lost instances. Pure.
+
+The operator fails over by itself. But it waits forever for a standby whose machine is gone, and
+takes one that no longer follows the primary for ready.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+
+from decube.applications.databases.jobs import own_jobs, plan_job
+from decube.applications.databases.manifests import (
+    CHECKED_ANNOTATION,
+    RESTARTED_AT,
+    VERSION_ANNOTATION,
+    new_cluster,
+    new_job,
+)
+from decube.applications.databases.observed import (
+    DatabasePlan,
+    Step,
+    delete,
+    has_files,
+    report,
+    usable_nodes,
+)
+from decube.applications.workload_state import has_ended
+from decube.kube.conditions import is_condition_true
+from decube.kube.databases.instances import INSTANCE_LABEL, INSTANCES, OUTDATED, stage_of
+from decube.kube.databases.replicated import DatabaseStatus, last_status_of
+from decube.kube.metadata import annotations_of, is_terminating, labels_of, name_of, uid_of
+
+if TYPE_CHECKING:
+    from decube.applications.databases.observed import ObservedDatabase
+    from decube.client.kubernetes.resource import Object
+    from decube.kube.databases.replicated import DatabaseSpec
+
+REPLACEMENT_DELAY_S: Final = 300
+"""A machine that reboots should keep its instance, since a new one copies the whole database."""
+_HEALTHY: Final = "Cluster in healthy state"
+
+
+def plan_running(
+    observed: ObservedDatabase, deployment: Object, spec: DatabaseSpec, cluster: Object
+) -> DatabasePlan:
+    """Return the next steps. A change that fails does not keep a lost instance from a successor."""
+    status, steps = _judge(observed, deployment, cluster), _replace(observed, deployment, cluster)
+    if update := _plan_update(observed, deployment, spec, cluster):
+        return DatabasePlan(update.status, (*steps, *update.steps))
+    steps += delete(own_jobs(observed))
+    if status.state == "Ready" and stage_of(observed.volumes.get(spec.volume)) == OUTDATED:
+        # The others have only init scripts, but would bind the service to their node later.
+        volumes = sorted(observed.volumes.values(), key=lambda claim: name_of(claim) == spec.volume)
+        steps += delete(filter(has_files, volumes))
+    return DatabasePlan(status, steps)
+
+
+def serving_primary(cluster: Object) -> str:
+    """Return the name of the primary, unless a failover or a switchover is under way."""
+    status = cluster.get("status", {})
+    primary: str = status.get("currentPrimary", "")
+    return primary if primary == status.get("targetPrimary") else ""
+
+
+def _plan_update(
+    observed: ObservedDatabase, deployment: Object, spec: DatabaseSpec, cluster: Object
+) -> DatabasePlan | None:
+    is_initialized = is_condition_true(cluster.get("status", {}).get("conditions"), "Initialized")
+    desired = new_cluster(deployment, spec, is_initialized=is_initialized)
+    desired["metadata"]["uid"] = uid_of(cluster)
+    old, new = annotations_of(cluster), annotations_of(desired)
+    if old.get(CHECKED_ANNOTATION) != new[CHECKED_ANNOTATION]:
+        # The instances would notice a wrong setting only at their next start, and all of them.
+        job = new_job(deployment, spec, "check")
+        if check := plan_job(observed, job, "Starting", "checking its image and settings"):
+            return check
+    has_bootstrap = desired["spec"]["bootstrap"].keys() == cluster["spec"]["bootstrap"].keys()
+    if old.get(VERSION_ANNOTATION) != new[VERSION_ANNOTATION] or not has_bootstrap:
+        return report("Starting", "updating its instances", Step("apply", desired))
+    return None
+
+
+def _judge(observed: ObservedDatabase, deployment: Object, cluster: Object) -> DatabaseStatus:
+    pods = {name_of(pod): pod for pod in observed.pods if _is_serving(observed, pod)}
+    primary, phase = serving_primary(cluster), cluster.get("status", {}).get("phase", "")
+    standbys = [name for name in observed.streaming or () if name in pods]
+    count = f"{(primary in pods) + len(standbys)} of {INSTANCES} instances ready"
+    if primary in pods and len(standbys) >= INSTANCES - 1:
+        if phase == _HEALTHY and all(_is_current(pod, cluster) for pod in pods.values()):
+            node = pods[primary]["spec"]["nodeName"]
+            return DatabaseStatus(state="Ready", detail=f"{count}, the primary on {node}")
+        return DatabaseStatus(state="Starting", detail=f"updating its instances: {count}")
+    status = _explain(observed, deployment, {primary, *standbys} & pods.keys())
+    if primary in pods and observed.streaming is None and not status.detail:
+        status = replace(status, detail=f"the primary {primary} does not respond")
+    detail = f"{count}: {status.detail or phase.lower() or 'the operator has not started it'}"
+    if not last_status_of(deployment).rolled_out:
+        return replace(status, state="Starting", detail=detail)
+    if primary in pods and standbys:
+        return replace(status, detail=detail)
+    return replace(status, state="Unavailable", detail=f"cannot commit, with {detail}")
+
+
+def _explain(observed: ObservedDatabase, deployment: Object, working: set[str]) -> DatabaseStatus:
+    """Return why an instance is missing, if there is more to say than the operator's phase."""
+    status = DatabaseStatus(state="Degraded", detail="")
+    missing = sorted({name_of(claim) for claim in observed.claims} - working)
+    minutes = REPLACEMENT_DELAY_S // 60
+    for name in missing:
+        if observed.is_down(node := observed.nodes_of_claims.get(name, "")):
+            step = "start that machine"
+            if len(working) < INSTANCES - 1:
+                step += ": two instances are needed to commit, and to choose a primary"
+            elif _has_room(observed, deployment, name):
+                step += f", or wait: after {minutes} minutes, another one gets an instance"
+            else:
+                step += ", or add one, which then gets an instance"
+            return replace(
+                status, detail=f"{name} is on {node}, which is not ready", next_step=step
+            )
+    if len(usable := usable_nodes(deployment, observed.nodes.values())) < INSTANCES:
+        detail = f"it needs {INSTANCES} machines, and can use {len(usable)}"
+        return replace(status, detail=detail, next_step="add or uncordon a machine")
+    pods = (pod for pod in observed.pods if labels_of(pod).get(INSTANCE_LABEL) in missing)
+    if pod := next((pod for pod in pods if pod["status"].get("phase") != "Succeeded"), None):
+        status = replace(status, pod=name_of(pod))
+        if observed.streaming and _is_serving(observed, pod):
+            step = f"wait: after {minutes} minutes, it is replaced"
+            return replace(
+                status, detail=f"{status.pod} does not follow the primary", next_step=step
+            )
+    return status
+
+
+def _is_serving(observed: ObservedDatabase, pod: Object) -> bool:
+    is_ready = is_condition_true(pod["status"].get("conditions"), "Ready")
+    is_instance = labels_of(pod).get(INSTANCE_LABEL) == name_of(pod)
+    is_gone = is_terminating(pod) or observed.is_down(pod["spec"].get("nodeName", ""))
+    return is_instance and is_ready and not is_gone
+
+
+def _is_current(pod: Object, cluster: Object) -> bool:
+    own, new, container = annotations_of(pod), annotations_of(cluster), pod["spec"]["containers"][0]
+    return (
+        own.get(VERSION_ANNOTATION) == new.get(VERSION_ANNOTATION)
+        and new.get(RESTARTED_AT) in (None, own.get(RESTARTED_AT))
+        and container["image"] == cluster["spec"]["imageName"]
+        and container.get("envFrom") == cluster["spec"].get("envFrom")
+    )
+
+
+def _replace(observed: ObservedDatabase, deployment: Object, cluster: Object) -> list[Step]:
+    """Delete a lost standby while the primary and another one have all data, for a new clone."""
+    for claim in observed.claims:
+        name = name_of(claim)
+        node, pods = observed.nodes_of_claims.get(name, ""), observed.pods_with([claim])
+        jobs = [job for job in observed.jobs if labels_of(job).get(INSTANCE_LABEL) == name]
+        if is_terminating(claim) and name in observed.absent_s:
+            # The operator would wait for a pod that no agent ends.
+            forced = [Step("force", pod) for pod in pods]
+            return delete(jobs) + (forced if observed.is_down(node) else delete(pods))
+        if not (serving_primary(cluster) and observed.streaming and name in observed.absent_s):
+            continue
+        is_cloning = jobs and not all(map(has_ended, pods)) and not observed.is_down(node)
+        is_overdue = observed.absent_s[name] >= REPLACEMENT_DELAY_S and not is_cloning
+        is_lost = node and (is_overdue or node not in observed.nodes)
+        if is_lost and _has_room(observed, deployment, name):
+            return delete([claim])
+    return []
+
+
+def _has_room(observed: ObservedDatabase, deployment: Object, instance: str) -> bool:
+    others = (name_of(claim) for claim in observed.claims if name_of(claim) != instance)
+    taken = {observed.nodes_of_claims.get(name) for name in others}
+    return bool(usable_nodes(deployment, observed.nodes.values()) - taken)

@@ -1,0 +1,1 @@
+"""The status of applications. The server computes it, and all others only show it."""

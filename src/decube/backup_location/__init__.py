@@ -1,0 +1,1 @@
+"""The location of snapshots and backups that a command sets for all servers."""

@@ -1,0 +1,1 @@
+"""Moves volumes between nodes, as operations of the leader of backups."""

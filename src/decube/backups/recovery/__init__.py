@@ -1,0 +1,1 @@
+"""The recovery after a total loss: what a snapshot lacks comes back from the backups."""

@@ -1,0 +1,1 @@
+"""`decube status operations`, and how all commands follow a long operation."""

@@ -1,1 +1,0 @@
-"""Makes and shows plans, for `decube plan` and for the option `--plan` of other commands."""

@@ -1,0 +1,1 @@
+"""VolumeSnapshots and clones of local volumes; `kube/volume_snapshots/` has the protocol."""

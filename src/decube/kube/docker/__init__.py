@@ -1,0 +1,1 @@
+"""What pods have beyond Kubernetes, so that containers can behave as under Docker."""

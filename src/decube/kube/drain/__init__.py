@@ -1,0 +1,1 @@
+"""What a drain does with the pods of a node. The package `drains` runs it."""

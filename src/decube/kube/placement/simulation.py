@@ -1,0 +1,36 @@
+"""The questions that other parts ask the scheduler. `scheduler/simulation.py` implements them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple, Protocol
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from decube.kube.metadata import ObjectKey
+
+
+class Fit(NamedTuple):
+    """The nodes that would accept a pod, or else the resources that its possible nodes lack.
+
+    Both are empty if selectors, taints, ports or other pods keep it from all nodes.
+    """
+
+    nodes: tuple[str, ...] = ()
+    lacking: tuple[str, ...] = ()
+
+
+class Simulation(Protocol):
+    """The scheduler's filters on the cluster at one moment. They disregard volumes."""
+
+    def fit_another(self, pod: ObjectKey) -> Fit:
+        """Return where one more pod like this one could run."""
+
+    def fit_replacements(
+        self, node: str, pods: Mapping[ObjectKey, str], *, after_others: bool
+    ) -> dict[ObjectKey, Fit]:
+        """Return where pods of a node could run without it, one after the other.
+
+        `pods` has the only node that each may get, or "". With `after_others`, the node's other
+        replicas have been replaced first. A pod that is newer than the simulation gets no result.
+        """

@@ -1,0 +1,1 @@
+"""Joins the copies of backups (`backups/copies`) with snapshots, images and retirements."""

@@ -1,1 +1,0 @@
-"""Runs the tests and guides of released commits against today's product: `make test-compat`."""
