@@ -31,7 +31,7 @@ from decube.kit.tasks import cancel_and_wait, for_each_concurrently, run_all
 from decube.kube.kinds import CONFIG_MAPS, EVENTS, NODES, PODS, SERVICES
 from decube.kube.metadata import name_of
 from decube.kube.networks import RESERVED_ADDRESSES_PATH
-from decube.kube.nodes import ready_condition_status
+from decube.kube.nodes import is_node_ready
 from tools.bench.crowd import loop_ms
 from tools.bench.figures import amount
 from tools.bench.planes import KUBECTL, Plane
@@ -319,7 +319,7 @@ class Fleet:
         events, _ = await self._admin.list(EVENTS, {"fieldSelector": "reason=NodeNotReady"})
         lost = {event["involvedObject"]["name"] for event in events}
         nodes, _ = await self._admin.list(NODES, {})
-        lost |= {name_of(node) for node in nodes if ready_condition_status(node) != "True"}
+        lost |= {name_of(node) for node in nodes if not is_node_ready(node)}
         self._record("nodes that were marked as lost", len(lost))
 
 

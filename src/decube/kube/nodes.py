@@ -70,6 +70,16 @@ def ready_condition_status(node: Node) -> str:
     return find_condition(node.get("status", {}).get("conditions"), "Ready").get("status", "")
 
 
+def is_node_ready(node: Node) -> bool:
+    """Return whether a node's agent reports that it can run pods."""
+    return ready_condition_status(node) == "True"
+
+
+def is_node_unreachable(node: Node) -> bool:
+    """Return whether a node's agent has stopped reporting. Its pods may still run."""
+    return ready_condition_status(node) == "Unknown"
+
+
 def node_ips_of(node: Node) -> list[str]:
     """Return a node's `InternalIP` and `ExternalIP` addresses, which may be any text."""
     addresses = node.get("status", {}).get("addresses") or ()

@@ -20,7 +20,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError
 from decube.kube.errors import StatusError
 from decube.kube.kinds import NODES
-from decube.kube.nodes import ready_condition_status
+from decube.kube.nodes import is_node_ready
 from decube.offsite_copies.inspector import ResticInspector
 from decube.offsite_copies.snapshots import EncryptingSnapshotCopier
 
@@ -84,7 +84,7 @@ class CopyService:
         for name in dict.fromkeys((*sorted(holders), *disks, *others)):
             if (found := await control_plane.listers.get_from_store(NODES, "", name)) is None:
                 gone.append(name)
-            elif name in connected and ready_condition_status(found) == "True":
+            elif name in connected and is_node_ready(found):
                 ready.append(name)
         servers = {*disks, *(node.servers.names if node.servers else ())}
         return Machines(disks, servers, ready, gone)

@@ -16,7 +16,7 @@ from decube.kube.local_volumes import (
 from decube.kube.lost_nodes.verdict import is_lost
 from decube.kube.metadata import annotations_of, labels_of, name_of, namespace_of
 from decube.kube.node_affinity import RequiredNodeAffinityMatcher
-from decube.kube.nodes import DISK_PRESSURE, ready_condition_status
+from decube.kube.nodes import DISK_PRESSURE, is_node_unreachable
 from decube.kube.pods import pvc_name_of_pod_volume
 from decube.kube.resource_lists import parse_resources, pod_requests, resource_list_to_integers
 from decube.kube.taints import taints_of, untolerated_blocking_taints
@@ -95,7 +95,7 @@ def lost_nodes_for_pod(view: UserScopedLister, pod: Pod) -> list[str]:
 def _lost_nodes(view: UserScopedLister) -> list[Node]:
     nodes = view.list_if_allowed(NODES, "") if view.may_read(NODES, "", "") else []
     uncordoned = (node for node in nodes if not node.get("spec", {}).get("unschedulable"))
-    return [node for node in uncordoned if ready_condition_status(node) == "Unknown"]
+    return [node for node in uncordoned if is_node_unreachable(node)]
 
 
 def _could_run(node: Node, pod: Pod) -> bool:

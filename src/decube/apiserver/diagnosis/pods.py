@@ -28,7 +28,7 @@ from decube.kube import kinds, pods
 from decube.kube.conditions import find_condition
 from decube.kube.local_volumes import FILLS_DISK, FILLS_DISK_REASON
 from decube.kube.metadata import controller_of, is_terminating, labels_of, namespace_of
-from decube.kube.nodes import ready_condition_status
+from decube.kube.nodes import is_node_ready
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -226,7 +226,7 @@ def _diagnose_node_of_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
     """Return a finding if a pod's node is not ready. Its Events tell that also to its team."""
     key = kinds.NODES, "", pod["spec"].get("nodeName", "")
     node = view.unscoped.get(*key) if key[2] and view.unscoped.may_read(*key) else None
-    if node is None or ready_condition_status(node) == "True":
+    if node is None or is_node_ready(node):
         return None
     subject, message = DiagnosedObjectRef.from_object(kinds.PODS, pod), f"is on the node {key[2]}"
     if view.may_read(*key):

@@ -21,7 +21,7 @@ from decube.kit.http.messages import bearer_token
 from decube.kit.net.addresses import Address
 from decube.kube.errors import StatusError, bad_request
 from decube.kube.kinds import NODES
-from decube.kube.nodes import ready_condition_status
+from decube.kube.nodes import is_node_ready
 from decube.model.joining import JOIN_ROUTE, JoinRequest, JoinResponse
 from decube.serving.rest.cluster_routes import RouteCaller
 from decube.serving.rest.parameters import Path
@@ -158,7 +158,7 @@ class MachineJoinHandler:
             return replace(machine, replaces="")
         # The client waits after a conflict, until the cluster has noticed a recent death.
         node = await self._listers.get_from_store(NODES, "", name)
-        is_ready = node is not None and ready_condition_status(node) == "True"
+        is_ready = node is not None and is_node_ready(node)
         alive = f'"{name}" is still alive: `decube nodes retire {name}` removes a living one'
         if is_ready or self._registrar.is_server_running(name):
             raise StatusError("Conflict", alive)
@@ -184,6 +184,6 @@ class MachineJoinHandler:
                 f'node "{machine.name}" exists: delete it first, or give this machine another '
                 "name; a replacement with the same address needs a token for servers",
             )
-        if ready_condition_status(node) == "True":
+        if is_node_ready(node):
             message = f'node "{machine.name}" is still ready: only a dead one can be replaced'
             raise StatusError("Conflict", message)

@@ -19,7 +19,7 @@ from decube.kit.errors import Conflict
 from decube.kube.errors import StatusError
 from decube.kube.kinds import NODES, PODS
 from decube.kube.metadata import name_of, namespace_of, uid_of
-from decube.kube.nodes import ready_condition_status
+from decube.kube.nodes import is_node_ready
 from decube.model.joining import RETIREMENTS_ROUTE, Retirement, RetirementRequest
 from decube.registry.options import DeleteOptions
 from decube.serving.rest.cluster_routes import RouteCaller
@@ -115,7 +115,7 @@ class RetirementHandler:
         return replace(
             found,
             is_node=node is not None,
-            is_ready=node is not None and ready_condition_status(node) == "True",
+            is_ready=node is not None and is_node_ready(node),
             pods=len(await self._pods_on(name)),
             join_tokens=tuple(await self._tokens.ids_admitting(name)),
         )

@@ -23,7 +23,7 @@ from decube.apiserver.identity.cluster import ca_fingerprint_of
 from decube.kube.errors import StatusError
 from decube.kube.kinds import NODES, SECRETS
 from decube.kube.metadata import Object, name_of, uid_of
-from decube.kube.nodes import ready_condition_status
+from decube.kube.nodes import is_node_ready
 from decube.model.joining import Role
 from decube.model.timestamps import rfc3339
 from decube.registry.options import DeleteOptions, WriteOptions
@@ -121,7 +121,7 @@ class JoinTokenManager:
         """
         role = (await self.verify_token(token, name, "node")).role
         node = None if is_rejoining else await self._listers.get_from_store(NODES, "", name)
-        if node is not None and (role != "server" or ready_condition_status(node) == "True"):
+        if node is not None and (role != "server" or is_node_ready(node)):
             message = f'node "{name}" exists: delete it first, or give this machine another name'
             raise StatusError("AlreadyExists", message)
 

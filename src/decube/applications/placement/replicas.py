@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kube.metadata import annotations_of, controller_of, labels_of, name_of, uid_of
 from decube.kube.node_affinity import RequiredNodeAffinityMatcher
-from decube.kube.nodes import is_simulated, ready_condition_status
+from decube.kube.nodes import is_node_ready, is_simulated
 from decube.kube.placement.images import find_image
 from decube.kube.placement.pods import is_surge
 from decube.kube.pods import is_active
@@ -81,7 +81,7 @@ def nodes_for(pod: Pod, nodes: Iterable[Node]) -> list[Node]:
     return [
         node
         for node in nodes
-        if ready_condition_status(node) == "True"
+        if is_node_ready(node)
         and not node.get("spec", {}).get("unschedulable")
         and matcher.matches(name_of(node), labels_of(node))
         and not untolerated_blocking_taints(taints_of(node), tolerations)

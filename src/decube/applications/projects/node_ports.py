@@ -11,7 +11,7 @@ from decube.kit.errors import DecubeError
 from decube.kit.tasks import for_each_concurrently
 from decube.kube.kinds import NODES
 from decube.kube.metadata import name_of
-from decube.kube.nodes import LISTENERS_PATH, is_simulated, node_ips_of, ready_condition_status
+from decube.kube.nodes import LISTENERS_PATH, is_node_ready, is_simulated, node_ips_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -43,7 +43,7 @@ async def require_no_listeners(
             taken.extend((port, name_of(node)) for port in listeners if port in ports)
 
     real = [node for node in nodes if not is_simulated(node)]
-    await for_each_concurrently([n for n in real if ready_condition_status(n) == "True"], ask)
+    await for_each_concurrently([n for n in real if is_node_ready(n)], ask)
     if taken:
         port, node = min(taken)
         place = f"the node {node}" if names_nodes else "a node"

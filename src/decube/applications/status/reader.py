@@ -15,7 +15,7 @@ from decube.applications.status.services import ObservedApplication, required_se
 from decube.kit.errors import Corrupt
 from decube.kube import kinds
 from decube.kube.namespaces import is_scratch_namespace
-from decube.kube.nodes import ready_condition_status
+from decube.kube.nodes import is_node_ready
 from decube.kube.placement.pods import is_surge
 from decube.kube.replicated_volumes import wants_copy
 lazy from decube.applications.status.survival.reader import read_inputs
@@ -120,7 +120,7 @@ class StatusReader:
         unready_nodes = set()
         for name in {pod["spec"].get("nodeName", "") for pod in pods} - {""}:
             node = await self._caches.get_from_cache_or_store(kinds.NODES, "", name)
-            if node is None or ready_condition_status(node) != "True":
+            if node is None or not is_node_ready(node):
                 unready_nodes.add(name)
         missing_secrets: dict[str, str] = {}
         for workload in (obj for obj in objects if obj["kind"] in SERVICE_KINDS):

@@ -28,7 +28,7 @@ from decube.kube.metadata import (
     namespace_of,
 )
 from decube.kube.node_affinity import RequiredNodeAffinityMatcher
-from decube.kube.nodes import ready_condition_status
+from decube.kube.nodes import is_node_ready
 from decube.kube.pods import is_active, is_terminal, pvc_name_of_pod_volume
 from decube.kube.resource_lists import parse_resources, pod_requests, resource_list_to_integers
 from decube.kube.taints import taints_of, untolerated_blocking_taints
@@ -123,7 +123,7 @@ def pods_using(pods: Iterable[Pod], namespace: str, claims: Collection[str]) -> 
 
 def require_lost(node: Node | None, claim: str) -> None:
     """Raise if a node runs, since it has newer files than any backup."""
-    if node is not None and ready_condition_status(node) == "True":
+    if node is not None and is_node_ready(node):
         raise Conflict(
             f"the volume {claim} is on the node {name_of(node)}, which is ready: use "
             f"`decube volumes move`, or `decube backups restore --volume {claim}`"
@@ -170,7 +170,7 @@ def require_movable(
     state: ClusterState, source: str, volumes: Mapping[str, PersistentVolume], pods: Sequence[Pod]
 ) -> None:
     """Raise unless the files of these volumes can be read, and their pods be replaced."""
-    if source not in state.nodes or ready_condition_status(state.nodes[source]) != "True":
+    if source not in state.nodes or not is_node_ready(state.nodes[source]):
         raise Conflict(
             f"the node {source} is not ready: if it is lost, "
             f"`decube volumes recover {min(volumes)} -n {state.namespace}` uses the last backup"
@@ -205,7 +205,7 @@ def choose_target(state: ClusterState, source: str, requested: str, pods: Sequen
 def _obstacles(
     state: ClusterState, node: Node, pods: Sequence[Pod], devices: DeviceCheck
 ) -> Iterator[str]:
-    if ready_condition_status(node) != "True":
+    if not is_node_ready(node):
         yield "is not ready"
     if SUPPORTS_LOCAL_VOLUMES not in annotations_of(node):
         yield "has no local volumes"

@@ -30,7 +30,7 @@ from decube.kube.metadata import (
     uid_of,
 )
 from decube.kube.namespaces import NODE_LEASE_NAMESPACE
-from decube.kube.nodes import KUBELET_PORT, ready_condition_status
+from decube.kube.nodes import KUBELET_PORT, is_node_unreachable
 from decube.kube.pods import MIRROR_ANNOTATION, is_terminal
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ async def find_living_nodes(attempt: Attempt) -> set[str]:
         survivors = {attempt.recovery.node, *attempt.recovery.survivors, *renewed, *new}
         silent = [node for name, node in nodes.items() if name not in survivors]
         is_overdue = clock.monotonic_s() > deadline_s
-        if is_overdue or all(ready_condition_status(node) == "Unknown" for node in silent):
+        if is_overdue or all(is_node_unreachable(node) for node in silent):
             others = [node for name, node in nodes.items() if name in survivors]
             running = await _running_agents(silent, {a for n in others for a in _addresses(n)})
             if is_overdue or not running:

@@ -39,7 +39,7 @@ from decube.kube.local_volumes import (
     volume_directory_state,
 )
 from decube.kube.metadata import annotations_of, is_terminating, name_of, uid_of
-from decube.kube.nodes import ready_condition_status
+from decube.kube.nodes import is_node_ready
 from decube.kube.pods import pods_using_claim, workload_of
 from decube.kube.replicated_volumes import copy_node_of
 from decube.kube.volume_kinds import image_spec_of, kind_for_claim, with_kind
@@ -248,7 +248,7 @@ class VolumeRestorer:
         node = self._nodes.get(name)
         if node is None or SUPPORTS_LOCAL_VOLUMES not in annotations_of(node):
             return False
-        return ready_condition_status(node) == "True"
+        return is_node_ready(node)
 
     def _node_for(self, saved: Volume) -> str:
         """Return the requested node, the volume's earlier one, or the one that got the fewest."""

@@ -213,7 +213,7 @@ class DevCluster:
 
 
 def _accepts_pods(node: Node) -> bool:
-    from decube.kube.nodes import ready_condition_status
+    from decube.kube.nodes import is_node_ready
 
     taints = {taint["key"].rpartition("/")[2] for taint in node.get("spec", {}).get("taints", ())}
-    return ready_condition_status(node) == "True" and not taints & _STARTUP_TAINTS
+    return is_node_ready(node) and not taints & _STARTUP_TAINTS

@@ -38,7 +38,7 @@ from decube.kube.lost_nodes.replacement import is_replaced_quickly
 from decube.kube.lost_nodes.verdict import is_lost
 from decube.kube.metadata import ObjectKey, is_terminating, key_of, name_of, namespace_of, uid_of
 from decube.kube.node_affinity import RequiredNodeAffinityMatcher
-from decube.kube.nodes import ready_condition_status
+from decube.kube.nodes import is_node_ready, is_node_unreachable
 from decube.kube.placement.images import can_continue_on
 from decube.kube.pods import has_no_containers, init_and_regular_containers, is_ready, is_terminal
 from decube.kube.taints import (
@@ -98,7 +98,7 @@ class NodeLifecycleController(Controller[Node]):
         if tainted is not node:
             plan.steps.append(plan_update(node, partial(with_condition_taints, now=now)))
         taints = [taint for taint in taints_of(tainted) if taint["effect"] == "NoExecute"]
-        is_unreachable = ready_condition_status(node) == "Unknown"
+        is_unreachable = is_node_unreachable(node)
         if not taints and not is_unreachable:
             self.drop_state_of_deleted_object(key_of(node))
             return plan
@@ -107,7 +107,7 @@ class NodeLifecycleController(Controller[Node]):
             pod for pod in snapshot.pods_on_node(name_of(node)) if not has_no_containers(pod)
         ]
         pods = [pod for pod in bound_pods if not is_terminating(pod)]
-        if is_out_of_service(node) and ready_condition_status(node) != "True":
+        if is_out_of_service(node) and not is_node_ready(node):
             # No kubelet will confirm that these pods have stopped.
             plan.steps += [
                 plan_delete(pod, grace_period_s=0)
@@ -172,7 +172,7 @@ def _has_other_node(pod: Pod, lost: Node, snapshot: CacheSnapshot) -> bool:
         if affinity.matches(cached.name, cached.labels)
     )
     return any(
-        ready_condition_status(node) == "True"
+        is_node_ready(node)
         and not untolerated_blocking_taints(taints_of(node), tolerations)
         and all(can_continue_on(container, lost, node) for container in containers)
         for node in nodes

@@ -37,7 +37,7 @@ from decube.kube.metadata import (
     uid_of,
     with_annotations,
 )
-from decube.kube.nodes import ready_condition_status
+from decube.kube.nodes import is_node_ready
 from decube.kube.pods import DEVICES_UNAVAILABLE, is_scheduled
 from decube.kube.volumes import (
     LOCAL_PROVISIONER,
@@ -80,9 +80,7 @@ class SimulatedNodes:
         self._plane, self._tracker = plane, tracker
         self._due: asyncio.Queue[bytes] = asyncio.Queue()
         self._down = {
-            name_of(node)
-            for node in plane.objects(kinds.NODES)
-            if ready_condition_status(node) != "True"
+            name_of(node) for node in plane.objects(kinds.NODES) if not is_node_ready(node)
         }
         self._frozen = {pod.uid for pod in tracker.pods.values() if pod.node}
         """The uids of the pods whose status stays as it is."""

@@ -15,7 +15,7 @@ from decube.kube.errors import StatusError
 from decube.kube.local_volumes import is_local_path_volume
 from decube.kube.metadata import is_terminating, key_of, labels_of, name_of
 from decube.kube.node_affinity import NodeSelectorMatcher
-from decube.kube.nodes import ready_condition_status
+from decube.kube.nodes import is_node_ready
 from decube.kube.pods import TERMINAL_PHASES
 from decube.kube.resource_lists import (
     is_native_resource,
@@ -125,9 +125,7 @@ class OutcomeReader:
                 )
 
     def _accepts_pods(self, node: Node) -> bool:
-        is_up = (
-            ready_condition_status(node) == "True" and name_of(node) not in self._plane.lost_nodes
-        )
+        is_up = is_node_ready(node) and name_of(node) not in self._plane.lost_nodes
         return is_up and not node.get("spec", {}).get("unschedulable")
 
     async def _explain(self, subject: Subject) -> list[Cause]:

@@ -22,7 +22,7 @@ from decube.kit.errors import Invalid
 from decube.kit.text import count_of
 from decube.kube import kinds
 from decube.kube.metadata import name_of, namespace_of
-from decube.kube.nodes import ready_condition_status
+from decube.kube.nodes import is_node_ready
 from decube.plans.api import unexamined
 from decube.plans.sandbox import comparison
 from decube.plans.sandbox.breakage import BreakageJudge
@@ -210,8 +210,7 @@ class _Planner:
         return [
             run_in_fork(partial(self._lose, name_of(node), baseline), MachineLoss)
             for node in self._plane.objects(kinds.NODES)
-            if ready_condition_status(node) == "True"
-            and name_of(node) not in self._plane.lost_nodes
+            if is_node_ready(node) and name_of(node) not in self._plane.lost_nodes
         ]
 
     def _lose(self, node: str, baseline: Outcome) -> MachineLoss:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.net.ip_families import first_of_family, ip_family_of
 from decube.kube.metadata import annotations_of, name_of
-from decube.kube.nodes import pod_cidrs_of, ready_condition_status
+from decube.kube.nodes import is_node_ready, is_node_unreachable, pod_cidrs_of
 from decube.kube.pod_tunnel import TUNNEL_MODE_ANNOTATION, WIREGUARD_KEY_ANNOTATION
 
 if TYPE_CHECKING:
@@ -51,9 +51,9 @@ def parse_peer_node(node: Node) -> PeerNode:
         pod_cidrs_of(node),
         annotations.get(TUNNEL_MODE_ANNOTATION, ""),
         _parse_wireguard_public_key(annotations.get(WIREGUARD_KEY_ANNOTATION, "")),
-        ready_condition_status(node) == "True",
+        is_node_ready(node),
         node["metadata"].get("creationTimestamp") or "",
-        ready_condition_status(node) == "Unknown",
+        is_node_unreachable(node),
     )
 
 

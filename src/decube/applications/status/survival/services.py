@@ -22,7 +22,7 @@ from decube.images.references import is_cluster_image
 from decube.kube.lost_nodes.replacement import is_replaced_quickly
 from decube.kube.metadata import annotations_of, controller_of, key_of, labels_of, name_of
 from decube.kube.node_affinity import RequiredNodeAffinityMatcher
-from decube.kube.nodes import ready_condition_status
+from decube.kube.nodes import is_node_ready
 from decube.kube.pods import is_active, is_ready
 from decube.kube.unnamed_volumes import protocol
 
@@ -202,7 +202,7 @@ def serving_pods(pods: Iterable[Pod], inputs: SurvivalInputs) -> list[Pod]:
         if is_active(pod)
         and is_ready(pod)
         and (node := inputs.nodes.get(pod["spec"].get("nodeName", ""))) is not None
-        and ready_condition_status(node) == "True"
+        and is_node_ready(node)
     ]
 
 

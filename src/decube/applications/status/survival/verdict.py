@@ -17,7 +17,7 @@ from decube.applications.status.survival.services import (
 from decube.applications.status.survival.volumes import node_of, volume_effects
 from decube.applications.status.types import OUTCOMES, Effect, MachineLoss, Survival
 from decube.kit.text import join_abbreviated
-from decube.kube.nodes import node_ips_of, ready_condition_status
+from decube.kube.nodes import is_node_ready, node_ips_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -100,7 +100,7 @@ def _conditions(inputs: SurvivalInputs) -> Iterator[str]:
 
 
 def _has_addresses_of_nodes(entry: EntryPoint, inputs: SurvivalInputs) -> bool:
-    ready = (node for node in inputs.nodes.values() if ready_condition_status(node) == "True")
+    ready = (node for node in inputs.nodes.values() if is_node_ready(node))
     return any(address in entry.addresses for node in ready for address in node_ips_of(node))
 
 

@@ -31,7 +31,7 @@ from decube.kit.errors import Conflict, DecubeError, Unavailable
 from decube.kube import kinds
 from decube.kube.metadata import annotations_of, name_of, uid_of
 from decube.kube.networks import ISOLATES_PODS, NETWORKS_PATH
-from decube.kube.nodes import ready_condition_status
+from decube.kube.nodes import is_node_ready
 from decube.kube.volumes import LOCAL_PROVISIONER, SUPPORTS_LOCAL_VOLUMES
 from decube.model.cluster_networks import ClusterNetworks
 from decube.object_transfer.cleaning import clean
@@ -176,7 +176,7 @@ class _Rehearsal:
         for node in (await api.list(kinds.NODES, {}))[0] if workloads else ():
             marks = annotations_of(node)  # Simulated nodes have neither.
             is_unable = SUPPORTS_LOCAL_VOLUMES in marks and marks.get(ISOLATES_PODS) != "true"
-            if is_unable and ready_condition_status(node) == "True":
+            if is_unable and is_node_ready(node):
                 raise Conflict(
                     f"the node {name_of(node)} cannot isolate pods: that needs an agent of this "
                     "release with the built-in pod network"
