@@ -22,6 +22,9 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.requires("root")
 
+# Without `exec`, during which /proc shows an empty environment.
+STAY = "sleep 300 & wait"
+
 
 @pytest.fixture
 def open_directory() -> Iterator[Path]:
@@ -71,7 +74,7 @@ def test_a_job_cannot_read_the_secrets_of_another(
     with closing(ExecutorProcess(open_directory / "executor", server.address)) as executor:
         executor.start("--user", "nobody")
         holder = server.submit(
-            *("sh", "-c", 'cp "$FILE" copy; echo $$ "$PWD" "$FILE"; exec sleep 300'),
+            *("sh", "-c", 'cp "$FILE" copy; echo $$ "$PWD" "$FILE"; ' + STAY),
             job=job,
             environment={"KEY": "hunter2", "FILE": "hunter2"},
             secret_names=("KEY",),
@@ -108,7 +111,7 @@ def start_as_nobody(executor: ExecutorProcess, *options: str, wrapper: str = "")
 
 def check_temporary_files_are_private(server: JobServer, shared: Path) -> None:
     """Check that no job finds the secret of another. `shared` is a directory in /tmp."""
-    script = 'echo "$KEY" | tee "$1.key" >~/key; echo $$ "$PWD" ~; exec sleep 300'
+    script = 'echo "$KEY" | tee "$1.key" >~/key; echo $$ "$PWD" ~; ' + STAY
     holder = server.submit(
         *("sh", "-ec", script, "sh", str(shared)),
         environment={"KEY": "hunter2"},

@@ -321,7 +321,7 @@ class _Handler(BaseHTTPRequestHandler):
 
     def _respond(self, body: bytes) -> object:
         url = urlsplit(self.path)
-        if url.path.endswith("/local-access"):
+        if url.path.endswith(("/local-access", "/kubernetes")):
             raise RequestRejected(404, "unknown_route")
         _, _, _, kind, name, *rest = url.path.split("/")
         if kind != "executors":
