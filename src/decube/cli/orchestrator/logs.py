@@ -91,6 +91,7 @@ class LogOptions:
 class _Log(NamedTuple):
     pod: str
     container: str
+    is_database: bool
 
 
 @app.default
@@ -143,7 +144,7 @@ def logs(
             await deleted_logs.print_deleted_logs(session, deleted, choice)
             return 0
         found = [
-            _Log(selected["metadata"]["name"], name)
+            _Log(selected["metadata"]["name"], name, _is_database(selected))
             for selected in pods
             for name in _container_names(selected, container, is_all=options.all_containers)
         ]
@@ -200,6 +201,12 @@ async def _find_pods(
     return pods[:1]
 
 
+def _is_database(pod: Pod) -> bool:
+    from decube.kube.databases.instances import is_instance
+
+    return is_instance(pod)
+
+
 def _container_names(pod: Pod, requested: str, *, is_all: bool) -> list[str]:
     from decube.kube.pods import all_containers
 
@@ -229,6 +236,8 @@ async def _print_logs(
             chunks = follow_log(*request, Reconnector(session.api, report))
         else:
             chunks = read_log(*request)
+        if log.is_database:
+            chunks = _as_text_of_postgres(_whole_lines(chunks, b""))
         if has_prefix or len(found) > 1:
             prefix = f"[pod/{log.pod}/{log.container}] " if has_prefix else ""
             chunks = _whole_lines(chunks, prefix.encode())
@@ -250,6 +259,14 @@ async def _print_logs(
     finally:
         printer.end()
     return codes[0] if codes else 0
+
+
+async def _as_text_of_postgres(chunks: AsyncGenerator[bytes]) -> AsyncGenerator[bytes]:
+    from decube.kube.databases.log_lines import readable_line
+
+    async with aclosing(chunks):
+        async for lines in chunks:
+            yield b"".join(readable_line(line) + b"\n" for line in lines.split(b"\n")[:-1])
 
 
 async def _whole_lines(chunks: AsyncGenerator[bytes], prefix: bytes) -> AsyncGenerator[bytes]:
