@@ -13,9 +13,9 @@ from tests.unit.applications.test_translation import run
 from decube.applications.compose.databases.translation import with_database_spec
 from decube.applications.databases.guards import require_machines, require_usable_data
 from decube.applications.databases.lifecycle import plan_database
+from decube.applications.databases.lost_instances import REPLACEMENT_DELAY_S
 from decube.applications.databases.manifests import new_cluster, new_first_claim
 from decube.applications.databases.observed import DatabasePlan, ObservedDatabase
-from decube.applications.databases.running import REPLACEMENT_DELAY_S
 from decube.backups.server.backup_plan import plan_backup
 from decube.kit.errors import Conflict, Invalid
 from decube.kube.databases.instances import ROLE_LABEL, STAGE_ANNOTATION
@@ -99,7 +99,7 @@ def running(*ready_nodes: str, absent_s: float = 0) -> ObservedDatabase:
                 "containers": [{"image": "postgres:17"}],
                 "volumes": [{"persistentVolumeClaim": {"claimName": f"db-pg-{number}"}}],
             },
-            "status": READY,
+            "status": READY | {"phase": "Running"},
         }
         for number, own in zip("123", claims, strict=True)
     ]
@@ -264,3 +264,26 @@ def test_a_backup_leaves_out_standbys_but_never_the_whole_database() -> None:
 
     assert states("db-pg-1", "db-pg-2") == ["Empty", "Excluded"]
     assert states("db-pg-2", "db-pg-3") == ["Failed", "Failed"]
+
+
+def test_a_released_claim_is_labelled_again_after_a_failover() -> None:
+    """The next Cluster started from the former primary, without the commits of its successor."""
+    observed = running("1", "2", "3")
+    assert observed.cluster is not None
+    observed.cluster["metadata"]["deletionTimestamp"] = "2027-01-01T00:00:00Z"
+    observed.cluster["status"]["currentPrimary"] = "db-pg-2"
+    for released in observed.claims:
+        released["metadata"]["labels"]["role"] = released["metadata"]["labels"][ROLE_LABEL]
+    steps = plan_database(observed).steps
+    roles = {name_of(step.obj): step.metadata["labels"][ROLE_LABEL] for step in steps}
+    assert roles == {"db-pg-1": "replica", "db-pg-2": "primary"}
+
+
+def test_the_cluster_outlives_a_deletion_of_its_deployment_in_the_foreground() -> None:
+    """The garbage collector passed that on to the Cluster, and from there to all claims."""
+    observed = replace(without_cluster(claim("db-pg-1")), namespace_uid="of-shop")
+    (start,) = plan_database(observed).steps
+    assert [owner["uid"] for owner in start.obj["metadata"]["ownerReferences"]] == [
+        "of-db",
+        "of-shop",
+    ]

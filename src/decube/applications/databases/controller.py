@@ -15,9 +15,8 @@ from msgspec.structs import replace
 
 from decube.applications.databases.lifecycle import plan_database
 from decube.applications.databases.manifests import CLUSTERS
-from decube.applications.databases.observed import ObservedDatabase, has_files
+from decube.applications.databases.observed import ObservedDatabase, has_files, serving_primary_of
 from decube.applications.databases.operator import apply, prepare_for
-from decube.applications.databases.running import serving_primary
 from decube.applications.names import APPLICATION_LABEL, RESOURCES
 from decube.applications.objects import PODS, claims_of
 from decube.client.kubernetes.own_api import connect
@@ -129,7 +128,7 @@ class DatabaseController:
     async def _observe(self, admin: KubernetesClient) -> ObservedDatabase:
         # This can take seconds, so the objects on which the plan rests are read after it.
         cluster = await self._read_cluster(admin)
-        await self._ask_primary(admin, serving_primary(cluster) if cluster else "")
+        await self._ask_primary(admin, serving_primary_of(cluster))
         cluster = cluster and await self._read_cluster(admin)
         await self._caches.wait_until_current(_KINDS)
         deployment = await self._get(kinds.DEPLOYMENTS, self._name.removesuffix(CLUSTER_SUFFIX))
@@ -142,9 +141,10 @@ class DatabaseController:
             pods += [pod for pod in everyone if names & claims_of(pod) and pod not in pods]
         primary, asked_s, standbys = self._streaming
         is_fresh = self._clock.monotonic_s() - asked_s < _STREAMING_AGE_S_MAX
-        is_known = bool(cluster and is_fresh and primary and primary == serving_primary(cluster))
+        is_known = bool(is_fresh and primary and primary == serving_primary_of(cluster))
         return ObservedDatabase(
             name=self._name,
+            namespace_uid=await self._needs.find_namespace_uid(self._namespace),
             deployment=deployment,
             cluster=cluster,
             claims=claims,

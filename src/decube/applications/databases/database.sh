@@ -39,10 +39,24 @@ require_movable() {
   [ -z "$(find "$1" -type l)" ] || fail "tablespaces and other links in the data cannot be copied"
 }
 
+# The files bring settings of their own, and those of ALTER SYSTEM even override the operator's.
+require_durable() {
+  for name in fsync full_page_writes synchronous_commit; do
+    value=$(as_postgres postgres -C $name -D "$INSTANCE")
+    case $value in on | remote_apply) ;; *) fail "it would lose commits with $name=$value: reset that" ;; esac
+  done
+  own=$(grep -Eio "^ *($OWN_SETTINGS)[ =]" postgresql.auto.conf | tr -d ' =' | head -n 1)
+  [ -z "$own" ] || fail "a replicated database sets $own itself: run ALTER SYSTEM RESET $own"
+}
+
 # The operator connects as `postgres`, which a database with another POSTGRES_USER lacks.
 add_superuser() {
   as_postgres postgres --single -j -D "$INSTANCE" -c exit_on_error=on "$@" postgres >/dev/null <<'SQL'
 DO $$ BEGIN
+  IF EXISTS (SELECT FROM pg_db_role_setting, unnest(setconfig) AS setting
+      WHERE setting ~* '^synchronous_commit=(?!(on|remote_apply)$)') THEN
+    RAISE 'it would lose commits: reset synchronous_commit of its roles and databases (see \drds)';
+  END IF;
   IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'postgres') THEN
     CREATE ROLE postgres SUPERUSER LOGIN;
   ELSIF EXISTS (SELECT FROM pg_roles WHERE rolname = 'postgres' AND NOT (rolsuper AND rolcanlogin)) THEN
@@ -72,6 +86,7 @@ replicate() {
   printf "\ninclude 'custom.conf'\ninclude 'override.conf'\n" >>postgresql.conf
   chown -R postgres:postgres .
   chmod 700 .
+  require_durable
   add_superuser "$@"
   [ "$(id -u)" != 0 ] || chown postgres:postgres ..
 }

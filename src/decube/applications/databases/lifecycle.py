@@ -35,7 +35,7 @@ from decube.kube.databases.replicated import (
     last_status_of,
     spec_of,
 )
-from decube.kube.metadata import is_terminating, name_of, uid_of
+from decube.kube.metadata import is_terminating, labels_of, name_of, uid_of
 
 if TYPE_CHECKING:
     from decube.applications.databases.observed import ObservedDatabase
@@ -67,9 +67,10 @@ def _release_claims(observed: ObservedDatabase, cluster: Object) -> list[Step]:
         return []
     primary, steps = cluster.get("status", {}).get("currentPrimary"), []
     for claim in observed.claims:
-        if claim["metadata"].get("ownerReferences"):
-            role = PRIMARY if name_of(claim) == primary else "replica"
-            labels = {ROLE_LABEL: role, "role": role} if primary else {}
+        role = PRIMARY if name_of(claim) == primary else "replica"
+        labels = {ROLE_LABEL: role, "role": role} if primary else {}
+        # The operator still fails over, but no longer labels a claim that was released.
+        if claim["metadata"].get("ownerReferences") or labels.items() - labels_of(claim).items():
             steps.append(Step("patch", claim, {"ownerReferences": None, "labels": labels}))
     others = [finalizer for finalizer in finalizers if finalizer != FINALIZER]
     return steps or [Step("patch", cluster, {"finalizers": others})]
@@ -168,7 +169,7 @@ def _plan_replicated(
     # After a restore, the standbys are ahead of the primary. So they are always cloned anew.
     standbys = [claim for claim in observed.claims if claim is not primary]
     steps = delete((*own_jobs(observed), *standbys))
-    cluster = new_cluster(deployment, spec, is_initialized=False)
+    cluster = new_cluster(deployment, spec, observed.namespace_uid, is_initialized=False)
     return report("Starting", "starting its instances", *steps or [Step("start", cluster)])
 
 

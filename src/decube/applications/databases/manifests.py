@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, Literal
 
 from decube.applications.compose.containers import literal
-from decube.applications.compose.databases.translation import major_of
+from decube.applications.compose.databases.translation import OWN_SETTINGS, major_of
 from decube.applications.names import (
     APPLICATION_LABEL,
     SERVICE_LABEL,
@@ -60,7 +60,9 @@ _DEFAULT_SETTINGS: Final = {
 type JobMode = Literal["check", "replicate", "unreplicate", "detach"]
 
 
-def new_cluster(deployment: Object, spec: DatabaseSpec, *, is_initialized: bool) -> Object:
+def new_cluster(
+    deployment: Object, spec: DatabaseSpec, namespace_uid: str = "", *, is_initialized: bool
+) -> Object:
     """Return the Cluster. It adopts the claim of a primary, and can never create a database."""
     template = deployment["spec"]["template"]
     pod, container = template["spec"], template["spec"]["containers"][0]
@@ -118,6 +120,11 @@ def new_cluster(deployment: Object, spec: DatabaseSpec, *, is_initialized: bool)
     own |= {"inheritedMetadata": inherited, "bootstrap": _bootstrap(is_initialized=is_initialized)}
     metadata = _owned_metadata(deployment, labels_of(deployment)[DATABASE_LABEL])
     metadata |= {"annotations": without_empty(annotations), "finalizers": [FINALIZER]}
+    if namespace_uid:
+        # With a second owner, only the leader deletes it. The garbage collector would pass on a
+        # deletion in the foreground from the Deployment to the claims, despite the finalizer.
+        owner = {"apiVersion": "v1", "kind": "Namespace", "name": metadata["namespace"]}
+        metadata["ownerReferences"].append(owner | {"uid": namespace_uid})
     kind = {"apiVersion": CLUSTERS.api_version, "kind": "Cluster"}
     return kind | {"metadata": metadata, "spec": without_empty(own)}
 
@@ -215,6 +222,7 @@ def script_template(deployment: Object, spec: DatabaseSpec, mode: JobMode) -> Ob
         "INSTANCE": INSTANCE_DIRECTORY,
         "POSTGRES_MAJOR": str(major_of(spec.format)),
         "POSTGRES_UID": str(spec.uid),
+        "OWN_SETTINGS": OWN_SETTINGS.pattern,
     }
     settings = [f"--{name}={value}" for name, value in spec.settings.items()]
     container["command"] = ["sh", "-c", literal(_script()), "database.sh"]

@@ -6,11 +6,12 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from decube.applications.objects import claims_of
-from decube.kube.databases.instances import primary_claim
+from decube.kube.conditions import is_condition_true
+from decube.kube.databases.instances import is_server, primary_claim
 from decube.kube.databases.replicated import DatabaseStatus
 from decube.kube.metadata import is_terminating, name_of
 from decube.kube.node_affinity import RequiredNodeAffinityMatcher
-from decube.kube.nodes import ready_condition_status
+from decube.kube.nodes import is_node_ready, is_node_unreachable
 from decube.kube.taints import taints_of, untolerated_blocking_taints
 
 if TYPE_CHECKING:
@@ -26,6 +27,7 @@ class ObservedDatabase:
     """`name` is that of the Cluster. All but `nodes` are of its namespace."""
 
     name: str
+    namespace_uid: str = ""
     deployment: Object | None = None
     cluster: Object | None = None
     claims: Sequence[Object] = ()
@@ -48,6 +50,11 @@ class ObservedDatabase:
         """The claim with all commits."""
         return primary_claim(self.claims, self.name)
 
+    @property
+    def serving_primary(self) -> str:
+        """The name of the primary, unless a failover or a switchover is under way."""
+        return serving_primary_of(self.cluster)
+
     def pods_with(self, claims: Iterable[Object | None]) -> list[Object]:
         """Return the pods that mount one of these claims."""
         names = {name_of(claim) for claim in claims if claim}
@@ -56,6 +63,16 @@ class ObservedDatabase:
     def is_down(self, node: str) -> bool:
         """Return whether a node is unready or deleted. "" is no node."""
         return bool(node) and not (node in self.nodes and is_node_ready(self.nodes[node]))
+
+    def is_silent(self, node: str) -> bool:
+        """Return whether a node's agent does not report, not even that it is unready."""
+        return node in self.nodes and is_node_unreachable(self.nodes[node])
+
+    def is_serving(self, pod: Object) -> bool:
+        """Return whether a pod is a ready instance that is to stay."""
+        is_ready = is_condition_true(pod["status"].get("conditions"), "Ready")
+        is_gone = is_terminating(pod) or self.is_down(pod["spec"].get("nodeName", ""))
+        return is_server(pod) and is_ready and not is_gone
 
 
 class Step(NamedTuple):
@@ -74,6 +91,13 @@ class DatabasePlan(NamedTuple):
     steps: Sequence[Step] = ()
 
 
+def serving_primary_of(cluster: Object | None) -> str:
+    """Return the name of the primary, or "" during a failover or a switchover."""
+    status = (cluster or {}).get("status", {})
+    primary: str = status.get("currentPrimary", "")
+    return primary if primary == status.get("targetPrimary") else ""
+
+
 def report(state: State, detail: str, *steps: Step, next_step: str = "") -> DatabasePlan:
     """Return a plan with a status."""
     return DatabasePlan(DatabaseStatus(state=state, detail=detail, next_step=next_step), steps)
@@ -87,11 +111,6 @@ def delete(objects: Iterable[Object]) -> list[Step]:
 def has_files(claim: Object | None) -> bool:
     """Return whether a pod has ever had a claim."""
     return bool(claim and claim["spec"].get("volumeName"))
-
-
-def is_node_ready(node: Any) -> bool:  # noqa: ANN401 - typed or not
-    """Return whether a node's agent reports."""
-    return ready_condition_status(node) == "True"
 
 
 def usable_nodes(deployment: Object, nodes: Iterable[Any]) -> set[str]:

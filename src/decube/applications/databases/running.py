@@ -1,7 +1,6 @@
 """Plans for a database that has its Cluster: updates, its health, and lost instances. Pure.
 
-The operator fails over by itself. But it waits forever for a standby whose machine is gone, and
-takes one that no longer follows the primary for ready.
+The operator takes a standby that no longer follows the primary for ready, so the primary is asked.
 """
 
 from __future__ import annotations
@@ -11,6 +10,11 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from decube.applications.databases.jobs import own_jobs, plan_job
+from decube.applications.databases.lost_instances import (
+    REPLACEMENT_DELAY_S,
+    has_room,
+    plan_lost_instances,
+)
 from decube.applications.databases.manifests import (
     CHECKED_ANNOTATION,
     RESTARTED_AT,
@@ -26,19 +30,16 @@ from decube.applications.databases.observed import (
     report,
     usable_nodes,
 )
-from decube.applications.workload_state import has_ended
 from decube.kube.conditions import is_condition_true
 from decube.kube.databases.instances import INSTANCE_LABEL, INSTANCES, OUTDATED, stage_of
 from decube.kube.databases.replicated import DatabaseStatus, last_status_of
-from decube.kube.metadata import annotations_of, is_terminating, labels_of, name_of, uid_of
+from decube.kube.metadata import annotations_of, labels_of, name_of, uid_of
 
 if TYPE_CHECKING:
     from decube.applications.databases.observed import ObservedDatabase
     from decube.client.kubernetes.resource import Object
     from decube.kube.databases.replicated import DatabaseSpec
 
-REPLACEMENT_DELAY_S: Final = 300
-"""A machine that reboots should keep its instance, since a new one copies the whole database."""
 _HEALTHY: Final = "Cluster in healthy state"
 
 
@@ -46,7 +47,7 @@ def plan_running(
     observed: ObservedDatabase, deployment: Object, spec: DatabaseSpec, cluster: Object
 ) -> DatabasePlan:
     """Return the next steps. A change that fails does not keep a lost instance from a successor."""
-    status, steps = _judge(observed, deployment, cluster), _replace(observed, deployment, cluster)
+    status, steps = _judge(observed, deployment, cluster), plan_lost_instances(observed, deployment)
     if update := _plan_update(observed, deployment, spec, cluster):
         return DatabasePlan(update.status, (*steps, *update.steps))
     steps += delete(own_jobs(observed))
@@ -57,18 +58,11 @@ def plan_running(
     return DatabasePlan(status, steps)
 
 
-def serving_primary(cluster: Object) -> str:
-    """Return the name of the primary, unless a failover or a switchover is under way."""
-    status = cluster.get("status", {})
-    primary: str = status.get("currentPrimary", "")
-    return primary if primary == status.get("targetPrimary") else ""
-
-
 def _plan_update(
     observed: ObservedDatabase, deployment: Object, spec: DatabaseSpec, cluster: Object
 ) -> DatabasePlan | None:
     is_initialized = is_condition_true(cluster.get("status", {}).get("conditions"), "Initialized")
-    desired = new_cluster(deployment, spec, is_initialized=is_initialized)
+    desired = new_cluster(deployment, spec, observed.namespace_uid, is_initialized=is_initialized)
     desired["metadata"]["uid"] = uid_of(cluster)
     old, new = annotations_of(cluster), annotations_of(desired)
     if old.get(CHECKED_ANNOTATION) != new[CHECKED_ANNOTATION]:
@@ -83,8 +77,8 @@ def _plan_update(
 
 
 def _judge(observed: ObservedDatabase, deployment: Object, cluster: Object) -> DatabaseStatus:
-    pods = {name_of(pod): pod for pod in observed.pods if _is_serving(observed, pod)}
-    primary, phase = serving_primary(cluster), cluster.get("status", {}).get("phase", "")
+    pods = {name_of(pod): pod for pod in observed.pods if observed.is_serving(pod)}
+    primary, phase = observed.serving_primary, cluster.get("status", {}).get("phase", "")
     standbys = [name for name in observed.streaming or () if name in pods]
     count = f"{(primary in pods) + len(standbys)} of {INSTANCES} instances ready"
     if primary in pods and len(standbys) >= INSTANCES - 1:
@@ -113,7 +107,7 @@ def _explain(observed: ObservedDatabase, deployment: Object, working: set[str]) 
             step = "start that machine"
             if len(working) < INSTANCES - 1:
                 step += ": two instances are needed to commit, and to choose a primary"
-            elif _has_room(observed, deployment, name):
+            elif has_room(observed, deployment, name):
                 step += f", or wait: after {minutes} minutes, another one gets an instance"
             else:
                 step += ", or add one, which then gets an instance"
@@ -126,19 +120,12 @@ def _explain(observed: ObservedDatabase, deployment: Object, working: set[str]) 
     pods = (pod for pod in observed.pods if labels_of(pod).get(INSTANCE_LABEL) in missing)
     if pod := next((pod for pod in pods if pod["status"].get("phase") != "Succeeded"), None):
         status = replace(status, pod=name_of(pod))
-        if observed.streaming and _is_serving(observed, pod):
+        if observed.streaming and observed.is_serving(pod):
             step = f"wait: after {minutes} minutes, it is replaced"
             return replace(
                 status, detail=f"{status.pod} does not follow the primary", next_step=step
             )
     return status
-
-
-def _is_serving(observed: ObservedDatabase, pod: Object) -> bool:
-    is_ready = is_condition_true(pod["status"].get("conditions"), "Ready")
-    is_instance = labels_of(pod).get(INSTANCE_LABEL) == name_of(pod)
-    is_gone = is_terminating(pod) or observed.is_down(pod["spec"].get("nodeName", ""))
-    return is_instance and is_ready and not is_gone
 
 
 def _is_current(pod: Object, cluster: Object) -> bool:
@@ -149,29 +136,3 @@ def _is_current(pod: Object, cluster: Object) -> bool:
         and container["image"] == cluster["spec"]["imageName"]
         and container.get("envFrom") == cluster["spec"].get("envFrom")
     )
-
-
-def _replace(observed: ObservedDatabase, deployment: Object, cluster: Object) -> list[Step]:
-    """Delete a lost standby while the primary and another one have all data, for a new clone."""
-    for claim in observed.claims:
-        name = name_of(claim)
-        node, pods = observed.nodes_of_claims.get(name, ""), observed.pods_with([claim])
-        jobs = [job for job in observed.jobs if labels_of(job).get(INSTANCE_LABEL) == name]
-        if is_terminating(claim) and name in observed.absent_s:
-            # The operator would wait for a pod that no agent ends.
-            forced = [Step("force", pod) for pod in pods]
-            return delete(jobs) + (forced if observed.is_down(node) else delete(pods))
-        if not (serving_primary(cluster) and observed.streaming and name in observed.absent_s):
-            continue
-        is_cloning = jobs and not all(map(has_ended, pods)) and not observed.is_down(node)
-        is_overdue = observed.absent_s[name] >= REPLACEMENT_DELAY_S and not is_cloning
-        is_lost = node and (is_overdue or node not in observed.nodes)
-        if is_lost and _has_room(observed, deployment, name):
-            return delete([claim])
-    return []
-
-
-def _has_room(observed: ObservedDatabase, deployment: Object, instance: str) -> bool:
-    others = (name_of(claim) for claim in observed.claims if name_of(claim) != instance)
-    taken = {observed.nodes_of_claims.get(name) for name in others}
-    return bool(usable_nodes(deployment, observed.nodes.values()) - taken)

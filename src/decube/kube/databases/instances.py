@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.kube.databases.replicated import DATABASE_LABEL
-from decube.kube.metadata import annotations_of, controller_of, labels_of
+from decube.kube.metadata import annotations_of, controller_of, labels_of, name_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -38,6 +38,11 @@ def database_of(obj: AnyObject) -> str:
 def is_instance(obj: AnyObject) -> bool:
     """Return whether a pod or a claim is one of a replicated database."""
     return bool(database_of(obj))
+
+
+def is_server(pod: AnyObject) -> bool:
+    """Return whether a pod runs the PostgreSQL of an instance, and is not that of a Job."""
+    return is_instance(pod) and labels_of(pod).get(INSTANCE_LABEL) == name_of(pod)
 
 
 def is_of_operator(obj: AnyObject) -> bool:

@@ -49,12 +49,13 @@ _UNSUPPORTED_VARIABLES: Final = ("POSTGRES_INITDB_WALDIR", "PGPORT")
 _INIT_SCRIPTS: Final = "/docker-entrypoint-initdb.d"
 _OTHER_MOUNTS: Final = ("/run", "/var/run", "/etc/localtime", "/etc/timezone", "/dev/shm", "/tmp")  # noqa: S108 - in the container
 """The first start needs them, or the instances have their own."""
-_OWN_SETTINGS: Final = re.compile(
+OWN_SETTINGS: Final = re.compile(
     r"(config|hba|ident|external_pid)_file|data_directory|port|listen_addresses|hot_standby|ssl"
     r"|ssl_(\w+_file|passphrase\w+)|archive_(mode|\w*command)|(unix_socket|recovery|primary)_\w+"
     r"|log_(destination|directory|file\w+|\w*rotation\w*)|logging_collector|restore_command"
     r"|synchronous_standby_names|cluster_name|restart_after_crash"
 )
+"""Those of the operator. `grep -E` reads this too."""
 _DURABLE_VALUES: Final = {
     "fsync": ("on",),
     "full_page_writes": ("on",),
@@ -255,7 +256,7 @@ def _read_settings(service: Service, findings: Findings) -> dict[str, str]:
     if settings.get("listen_addresses") in ("*", "0.0.0.0"):  # noqa: S104 - compared, not bound
         del settings["listen_addresses"]
     for name, value in settings.items():
-        if _OWN_SETTINGS.fullmatch(name):
+        if OWN_SETTINGS.fullmatch(name):
             findings.error(key, f"a replicated database sets {name} itself")
         elif value not in (allowed := _DURABLE_VALUES.get(name, (value,))):
             findings.error(key, f"a replicated database needs {name}={' or '.join(allowed)}")
