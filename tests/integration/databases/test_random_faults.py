@@ -1,34 +1,47 @@
 """Replicated PostgreSQL on three installed machines loses no commit, whatever fails.
 
 Each machine has a client, so one stays connected to a primary that is cut off. `pytest -s` shows
-the longest time without a commit for each fault.
+for each fault the longest time without a commit.
 """
 
 from __future__ import annotations
 
 import json
+import os
 import sys
 import time
+from contextlib import contextmanager, suppress
+from subprocess import TimeoutExpired
 from typing import TYPE_CHECKING, Final
 
 import pytest
-from tests.support.failover.faults import injected, lab_of_three, plan_faults
+from tests.support.effort import tries
+from tests.support.failover.faults import Fault, injected, lab_of_three, plan_faults
 from tests.support.failover.history import History, collecting
 from tests.support.installation.cluster import install_cluster, wait_for, wait_until_healthy
 from tests.support.installation.laptop import Laptop
 from tests.support.nodes.databases import MARKS, database_images
 
 if TYPE_CHECKING:
-    from pathlib import Path
+    from collections.abc import Iterator
 
     from tests.support.installation.machines import Lab, Machine
     from tests.support.installation.release import Release
 
-pytestmark = MARKS
-SEED: Final = 1
-FAULTS: Final = 30
+pytestmark = [*MARKS, pytest.mark.effort]
+SEED: Final = int(os.environ.get("TEST_SEED", "1"))
+_IMPORT: Final = "for file in /media/images/*; do decube agent import $file; done"
+_STATE: Final = """
+decube apps status ledger -n ledger; decube why deployment/db -n ledger
+decube get nodes; decube get pods -A -o wide; decube get pvc -n ledger; decube get events -n ledger
+decube get clusters.postgresql.cnpg.io,failoverquorums.postgresql.cnpg.io -n ledger -o yaml
+decube apps logs ledger -n ledger --tail 60
+decube logs -n cnpg-system -l app.kubernetes.io/name=cloudnative-pg --prefix --tail 60
+"""
 _RECOVERY_S_MAX: Final = 900
 """Long enough for the replacement of a standby that cannot follow any more."""
+_FAILOVER_S_MAX: Final = 240
+"""Less than a pod tolerates a silent node."""
 _TABLE: Final = """
 CREATE EXTENSION amcheck;
 CREATE TABLE writes (
@@ -43,20 +56,26 @@ _WRITE: Final = """while sleep 0.5; do
 done | nc "$$@"
 """
 
+type Ledger = tuple[Lab, History]
 
-def deploy(lab: Lab, release: Release, port: int) -> list[Machine]:
-    """Install three servers, on which a user deploys the database and its clients."""
+
+def install(lab: Lab, release: Release) -> None:
+    """Install three servers with the images, and a team."""
     (images := lab.media / "images").mkdir()
     for number, (name, image) in enumerate(database_images(lab.directory / "root").items()):
         (images / f"{number}.tar").write_bytes(image.archive(name))
     machines = install_cluster(lab, release.share(lab))
     for machine in machines:
-        machine.run("for file in /media/images/*; do decube agent import $file; done")
+        machine.run(_IMPORT)
     machines[0].run(
         "decube teams apply ledger --group ledger; decube access grant deploy --user ada -n ledger"
     )
+
+
+def deploy(lab: Lab, release: Release, port: int) -> None:
+    """Deploy the database and its clients, as a member of the team."""
     user = Laptop(lab, release.command, "ada")
-    user.log_in(machines[0])
+    user.log_in(lab.machines[0])
     database = {
         "image": "postgres:15",
         "environment": {"POSTGRES_PASSWORD": "s3cr3t"},
@@ -78,8 +97,31 @@ def deploy(lab: Lab, release: Release, port: int) -> list[Machine]:
     project = {"name": "ledger", "services": services, "volumes": {"data": {}}}
     (user.home / "table.sql").write_text(_TABLE)
     (user.home / "compose.yaml").write_text(json.dumps(project))
-    user.run("deploy --timeout 10m")
-    return machines
+    user.run("deploy -n ledger --timeout 10m")
+
+
+@contextmanager
+def explained(lab: Lab) -> Iterator[None]:
+    """Print the objects and the logs if a block fails."""
+    try:
+        yield
+    except BaseException:
+        machines = [machine for machine in lab.machines if machine.is_on]
+        journal = "journalctl -u decube -u decube-agent -n 60 -o cat"
+        for machine, script in ((machines[0], _STATE), *((m, journal) for m in machines)):
+            with suppress(TimeoutExpired):
+                done = machine.attempt(f"set +e; {script}", timeout_s=120)
+                sys.stderr.write(f"--- {machine.name}\n{done.stdout}{done.stderr}")
+        raise
+
+
+def suffer(fault: Fault, machines: list[Machine]) -> None:
+    with injected(fault, machines):
+        time.sleep(fault.duration_s)  # noqa: TID251 - the fault lasts this long
+    if fault.kind == "full disk":
+        # The node has deleted images, which no registry has here, and would reject pods for five
+        # more minutes.
+        machines[fault.machine].run(f"{_IMPORT}; systemctl restart --no-block decube-agent")
 
 
 def wait_until_recovered(machines: list[Machine], history: History) -> list[Machine]:
@@ -87,36 +129,62 @@ def wait_until_recovered(machines: list[Machine], history: History) -> list[Mach
     wait_until_healthy(machines)
     history.wait_for_next(limit_s=_RECOVERY_S_MAX)
     whole = "3 of 3 instances ready, the primary on "
-    status = wait_for(machines[0], "decube apps status ledger", whole, _RECOVERY_S_MAX)
+    status = wait_for(machines[0], "decube apps status ledger -n ledger", whole, _RECOVERY_S_MAX)
     return sorted(machines, key=lambda machine: whole + machine.name not in status)
 
 
 def check(machine: Machine, history: History) -> None:
     began_s = time.monotonic()
     script = "pg_amcheck --heapallindexed postgres && psql -At -c 'SELECT server, id FROM writes'"
-    output = wait_for(machine, f'decube apps exec --name ledger db -- sh -c "{script}"')
+    output = wait_for(machine, f'decube apps exec --name ledger -n ledger db -- sh -c "{script}"')
     rows = (line.split("|") for line in output.splitlines())
-    assert not history.lost({(server, int(number)) for server, number in rows}, began_s)
+    lost = history.lost({(server, int(number)) for server, number in rows}, began_s)
+    assert not lost, f"{len(lost)} commits are lost, from {lost[0]} to {lost[-1]}"
     history.assert_one_writer_at_a_time()
 
 
-@pytest.mark.timeout(7200)
-def test_no_commit_is_lost_and_one_server_commits_at_a_time(
-    release: Release, tmp_path: Path
-) -> None:
+@pytest.fixture(scope="module")
+def ledger(release: Release, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ledger]:
     history = History()
     with (
-        lab_of_three(tmp_path) as lab,
+        lab_of_three(tmp_path_factory.mktemp("ledger")) as lab,
         lab.switch.entered(),
         collecting(history, lab.switch.address) as port,
     ):
         lab.cpu_weight = 4  # Starved servers would lose their leadership.
-        machines = wait_until_recovered(deploy(lab, release, port), history)
-        for fault in plan_faults(SEED, FAULTS):
-            began_s = time.monotonic()
-            with injected(fault, machines):
-                time.sleep(fault.duration_s)  # noqa: TID251 - the fault lasts this long
+        install(lab, release)
+        with explained(lab):
+            deploy(lab, release, port)
+        yield lab, history
+
+
+@pytest.mark.timeout(7200)
+def test_no_commit_is_lost_and_one_server_commits_at_a_time(ledger: Ledger) -> None:
+    lab, history = ledger
+    with explained(lab):
+        machines = wait_until_recovered(lab.machines, history)
+        for fault in plan_faults(SEED, tries(quick=4, slow=30)):
+            began_s, servers = time.monotonic(), history.writers()
+            sys.stderr.write(f"{time.strftime('%T')} {fault}, the primary on {machines[0].name}: ")
+            suffer(fault, machines)
             machines = wait_until_recovered(machines, history)
             check(machines[0], history)
-            gap_s, servers = history.longest_gap_s(began_s), len(history.writers())
-            sys.stderr.write(f"{fault}: {gap_s:.0f} s without a commit, {servers} servers so far\n")
+            successors = len(history.writers()) - len(servers)
+            sys.stderr.write(
+                f"{history.longest_gap_s(began_s):.1f} s without a commit, {successors} new "
+                f"servers, {len(history.acknowledgements)} commits so far\n"
+            )
+
+
+def test_it_commits_without_the_agent_of_its_primary_also_after_a_restart(ledger: Ledger) -> None:
+    """No standby took over for five minutes, and later the operator created no pod any more."""
+    lab, history = ledger
+    with explained(lab):
+        machines = wait_until_recovered(lab.machines, history)
+        first = history.wait_for_next().writer
+        with injected(Fault("killed agent", 0, 0), machines):
+            second = history.wait_for_next(besides=first, limit_s=_FAILOVER_S_MAX).writer
+            wait_for(machines[1], "decube apps status ledger -n ledger || true", "2 of 3 instances")
+            machines[1].run("decube delete pods -n ledger -l cnpg.io/instanceRole=primary")
+            history.wait_for_next(besides=second, limit_s=_FAILOVER_S_MAX)
+        check(wait_until_recovered(machines, history)[0], history)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import TYPE_CHECKING
 
 import pytest
@@ -77,7 +78,8 @@ def test_a_new_database_has_its_settings_and_outlives_its_application(shop: Shop
     assert (
         shop.run("apps exec --name shop db", "psql", "-U", "postgres", "-Atc", "SELECT 1") == "1\n"
     )
-    assert "[pod/db-pg-1/postgres]" in shop.run("apps logs shop db")
+    logs = shop.run("apps logs shop db --tail 1000")
+    assert re.search(r"\[pod/db-pg-1/postgres\] .* LOG:  database system is ready", logs)
     assert "no known problem" in shop.run("why deployment/db")
     for user in (shop.deployer, shop.editor):
         denied = user("get", "clusters.postgresql.cnpg.io", "-n", shop.namespace)
@@ -97,6 +99,10 @@ def test_a_new_database_has_its_settings_and_outlives_its_application(shop: Shop
     assert "store would find data empty" in renamed.stderr
     shop.deploy(changed)
     assert shop.query(ORDERS) == "a b"
+
+    shop.cluster.kubectl("delete", "deployment/db", "-n", shop.namespace, "--cascade=foreground")
+    wait_until(lambda: len(shop.objects("pods")) == 1, "the instances have stopped", WAIT_S_MAX)
+    assert {"db-pg-1", "db-pg-2", "db-pg-3"} <= shop.objects("pvc").keys()
 
 
 def test_a_database_is_converted_with_its_data_in_both_directions(shop: Shop) -> None:
