@@ -16,8 +16,10 @@ from decube.applications.databases.lifecycle import plan_database
 from decube.applications.databases.lost_instances import REPLACEMENT_DELAY_S
 from decube.applications.databases.manifests import new_cluster, new_first_claim
 from decube.applications.databases.observed import DatabasePlan, ObservedDatabase
+from decube.applications.databases.operator import require_recent_operator
 from decube.backups.server.backup_plan import plan_backup
 from decube.kit.errors import Conflict, Invalid
+from decube.kube.addons.manifests import read_addon
 from decube.kube.databases.instances import ROLE_LABEL, STAGE_ANNOTATION
 from decube.kube.databases.replicated import STATUS_ANNOTATION, DatabaseSpec, spec_of
 from decube.kube.metadata import name_of
@@ -287,3 +289,13 @@ def test_the_cluster_outlives_a_deletion_of_its_deployment_in_the_foreground() -
         "of-db",
         "of-shop",
     ]
+
+
+def test_an_older_operator_of_the_user_is_named_as_the_cause() -> None:
+    objects = {name_of(obj): obj for obj in read_addon("postgres")}
+    require_recent_operator(definition := objects["clusters.postgresql.cnpg.io"])
+    older = deepcopy(definition)
+    schema = older["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
+    del schema["properties"]["spec"]["properties"]["primaryLease"]
+    with pytest.raises(Invalid, match=r"1\.30 or later"):
+        require_recent_operator(older)

@@ -50,6 +50,18 @@ async def prepare_for(admin: KubernetesClient, cluster: Object) -> None:
         raise Unavailable(message, hint="see `decube addons list`") from error
 
 
+def require_recent_operator(definition: Object) -> None:
+    """Raise `Invalid` if the definition of Clusters lacks the lease that guards a promotion."""
+    for version in definition["spec"]["versions"]:
+        schema = version["schema"]["openAPIV3Schema"].get("properties", {}).get("spec", {})
+        if "primaryLease" in schema.get("properties", ()):
+            return
+    raise Invalid(
+        "a replicated database needs CloudNativePG 1.30 or later, and the cluster has an older one",
+        hint="upgrade that operator",
+    )
+
+
 async def apply(admin: KubernetesClient, resource: Resource, obj: Object, query: str = "") -> None:
     """Create or update an object. Raises `DecubeError`."""
     path = resource.path(obj["metadata"].get("namespace", ""), name_of(obj)) + _APPLY + query
@@ -59,6 +71,8 @@ async def apply(admin: KubernetesClient, resource: Resource, obj: Object, query:
 async def _ensure_installed(admin: KubernetesClient) -> None:
     """Create the Deployment last, so that the next call completes an interrupted installation."""
     found = [await _find(admin, path) for path in (_OPERATOR, _WEBHOOK, _DEFINITION)]
+    if definition := found[2]:
+        require_recent_operator(definition)
     if found[0] or any(obj and not addon_of(obj) for obj in found):
         return
     objects = await asyncio.to_thread(read_addon, "postgres")
