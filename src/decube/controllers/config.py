@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from decube.apiserver.identity.signers import UserCertificateSigner
     from decube.apiserver.identity.token_key import TokenSigningKey
     from decube.controllers.endpoints.kubernetes_service import ApiServerAddress
+    from decube.kube.placement.simulation import Simulation
     from decube.kube.usage.reports import ResourceUsageCache
     from decube.model.namespace_content import NamespaceContent
     from decube.store.protocol import Store
@@ -24,6 +25,10 @@ if TYPE_CHECKING:
 
 async def _assume_response(_node: str) -> bool:
     return True
+
+
+async def _no_simulation() -> None:
+    return None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,6 +52,8 @@ class ControllerConfig:
     node_grace_s: float = NODE_MONITOR_GRACE_S
     is_agent_responding: Callable[[str], Awaitable[bool]] = _assume_response
     """Asks the agent of a node. Without that, no node is confirmed lost."""
+    simulate_scheduler: Callable[[], Awaitable[Simulation | None]] = _no_simulation
+    """Tells whether the pods of a lost node have room elsewhere; None in a very large cluster."""
     host_name: str = ""
     """The name that a node on this server's machine has by default."""
     networks: ClusterNetworks = DEFAULT_NETWORKS

@@ -34,6 +34,7 @@ from decube.controllers.node_ipam import NodeIpamController
 from decube.controllers.node_lifecycle.controller import NodeLifecycleController
 from decube.controllers.node_lifecycle.loss import NodeLossController
 from decube.controllers.node_lifecycle.monitor import NodeMonitorController
+from decube.controllers.node_lifecycle.quick_eviction import QuickEvictionController
 from decube.controllers.pod_certificate_request_cleaner import (
     PodCertificateRequestCleanerController,
 )
@@ -113,6 +114,7 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         NodeMonitorController(config.node_grace_s),
         PodCertificateRequestCleanerController(),
         PodGarbageCollectorController(config.terminal_pods_max),
+        QuickEvictionController(config.simulate_scheduler),
         ReplicaSetController(),
         ReplicationControllerController(),
         ResourceClaimController(),

@@ -7,6 +7,7 @@ from functools import cached_property
 from importlib import import_module
 from typing import TYPE_CHECKING, cast
 
+from decube.access.permissions import Permission
 from decube.apiserver.aggregation.aggregator import Aggregator
 from decube.apiserver.app import KubernetesApi
 from decube.apiserver.audit import Auditor
@@ -54,7 +55,8 @@ from decube.registry.storage.encryption import EncryptingStore
 from decube.registry.storage.node_leases import NodeLeaseStore
 from decube.scheduler.start import preload_scheduler
 from decube.serving.part import ClusterRoutes, Part, Task
-from decube.serving.problem_source import PerUserProblemSource
+from decube.serving.problem_source import AnyProblemSource, PerUserProblemSource, ProblemSource
+lazy from decube.controllers.node_lifecycle.silence_problem import find_silence_problems
 lazy from decube.scheduler.simulation import SimulationLoader
 
 if TYPE_CHECKING:
@@ -364,14 +366,20 @@ class KubernetesControlPlanePart(Part):
             mounts=mounts,
         )
 
-    def problem_sources(self) -> Sequence[PerUserProblemSource]:
-        """Return the provider that lists unhealthy Kubernetes objects in `GET /api/v1/problems`."""
+    def problem_sources(self) -> Sequence[AnyProblemSource]:
+        """Return the unhealthy Kubernetes objects, and a silence of many nodes."""
         source = PerUserProblemSource(
             name="kubernetes",
             find=self._diagnosis.list_problems,
             policy_version=lambda: self._guard.policy_version,
         )
-        return (source,)
+        silence = ProblemSource(
+            name="silent-nodes",
+            find=lambda: find_silence_problems(self._watch_caches, self._clock),
+            permission=Permission("list", "nodes", group=""),
+            needs_roles=True,
+        )
+        return source, silence
 
     def background_tasks(self) -> Sequence[Task]:
         """Return the background tasks that every server runs, whether or not it is the leader."""
@@ -448,6 +456,7 @@ class KubernetesControlPlanePart(Part):
             terminal_pods_max=self._options.terminal_pods_max,
             node_grace_s=self._node_grace_s,
             is_agent_responding=self.agents.is_agent_responding,
+            simulate_scheduler=self.simulate_scheduler,
             host_name=default_node_name(),
             networks=self._networks,
             load_balancer_pool=pool_addresses(self._options.virtual_addresses.pool),

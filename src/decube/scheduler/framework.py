@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from weakref import WeakKeyDictionary
 
 from decube.scheduler.plugins.image_locality import ImageLocalityPlugin
+from decube.scheduler.plugins.image_version import ImageVersionPlugin
 from decube.scheduler.plugins.interface import (
     PerPodResultCache,
     new_unresolvable_rejection,
@@ -38,6 +39,8 @@ if TYPE_CHECKING:
     from decube.scheduler.pod_info import PodInfo
 
 NO_NODES: Final = "no nodes available to schedule pods"
+_DECISIVE: Final = 100
+"""The weight of DeCube's own scores: each of their steps outweighs all others together."""
 
 
 class FilterDiagnosis(NamedTuple):
@@ -128,6 +131,7 @@ class Framework:
         self._topology_spread = PodTopologySpreadPlugin(cache, self._node_affinity, self._taints)
         self._pod_affinity = InterPodAffinityPlugin(cache)
         self._images = ImageLocalityPlugin(cache.nodes)
+        self._image_versions = ImageVersionPlugin(cache)
         self._states = PerPodResultCache(self._pre_filter)
         self._round_robin = 0
         # The replicas of an unschedulable pod are not filtered again until the cache changes.
@@ -181,6 +185,7 @@ class Framework:
             (True, 2, self._topology_spread.score),
             (True, 2, self._pod_affinity.score),
             (self._images.should_score(pod), 1, self._images.score),
+            (self._image_versions.should_score(pod), _DECISIVE, self._image_versions.score),
         ]
         exists = self.cache.nodes.exists.copy()
         return _PreFilterState(

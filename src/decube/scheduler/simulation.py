@@ -11,10 +11,13 @@ import math
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from decube.kit.tasks import cooperative_batches
 from decube.kube.kinds import NAMESPACES, NODES, PODS
 from decube.kube.metadata import ObjectKey
 from decube.kube.placement.simulation import Fit
+from decube.kube.taints import TAINT_UNREACHABLE
 from decube.reconcile.supervisor import ControllerStatus
 from decube.scheduler.cache.cache import AssignedPod, SchedulerCache
 from decube.scheduler.event_handlers import SchedulerEventHandler
@@ -23,12 +26,14 @@ from decube.scheduler.plugins.node_resources import insufficient_resource_reason
 from decube.scheduler.queue import SchedulingQueue
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection, Mapping
 
     from decube.kit.clock import Clock
+    from decube.kube.api import Taint
     from decube.kube.kinds import ResourceKind
     from decube.registry.cache.watch_caches import WatchCacheManager
     from decube.scheduler.pod_info import PodInfo
+    from decube.scheduler.structs import Node
     from decube.store.types import KeyValue
 
 _KINDS: Final[tuple[ResourceKind, ...]] = (NAMESPACES, NODES, PODS)
@@ -55,10 +60,10 @@ class SchedulerSimulation:
     def fit_another(self, pod: ObjectKey) -> Fit:
         """Return where one more pod like this one could run."""
         assigned = self._cache.pods.get(pod)
-        return Fit() if assigned is None else self._fit(_without_claims(assigned.info), "")
+        return Fit() if assigned is None else self._fit(_without_claims(assigned.info))
 
     def fit_replacements(
-        self, node: str, pods: Mapping[ObjectKey, str], *, after_others: bool
+        self, node: str, pods: Mapping[ObjectKey, Collection[str]], *, after_others: bool
     ) -> dict[ObjectKey, Fit]:
         """Return where pods of a node could run without it, one after the other."""
         cache, fits = self._cache, dict[ObjectKey, Fit]()
@@ -66,32 +71,39 @@ class SchedulerSimulation:
         if row is None or not cache.nodes.exists[row]:
             return fits
         lost_node, lost_pods = cache.nodes.nodes[row], dict(cache.pods_by_node.get(node, {}))
-        for key in lost_pods:
-            cache.remove_pod(key)
-        cache.nodes.remove(node)
+        others = [k for k, pod in lost_pods.items() if k not in pods and _is_replaced(pod.info)]
+        leaving = {key: () for key in others if after_others} | {
+            key: allowed
+            for key, allowed in pods.items()
+            if key in lost_pods and not lost_pods[key].info.is_terminating
+        }
         try:
-            for key, pod in lost_pods.items():
-                if after_others and key not in pods and _is_replaced(pod.info):
-                    self._place(key, pod.info, "")
-            for key, only_node in pods.items():
-                if key in lost_pods:
-                    fits[key] = self._place(key, _without_claims(lost_pods[key].info), only_node)
+            # The node and its pods stay, and still count for spreading and anti-affinity.
+            cache.nodes.add_or_update_node(_as_unreachable(lost_node))
+            for key in leaving:
+                terminating = replace(lost_pods[key].info, is_terminating=True)
+                cache.add_pod(key, lost_pods[key]._replace(info=terminating))
+            for key, allowed in leaving.items():
+                fits[key] = self._place(key, _without_claims(lost_pods[key].info), allowed, node)
         finally:
             cache.nodes.add_or_update_node(lost_node)
-            for key, pod in lost_pods.items():
-                cache.add_pod(key, pod)
-        return fits
+            for key in leaving:
+                cache.remove_pod(_key_of_replacement(key))
+                cache.add_pod(key, lost_pods[key])
+        return {key: fit for key, fit in fits.items() if key in pods}
 
-    def _place(self, key: ObjectKey, pod: PodInfo, only_node: str) -> Fit:
-        fit = self._fit(pod, only_node)
+    def _place(self, key: ObjectKey, pod: PodInfo, allowed: Collection[str], lost: str) -> Fit:
+        fit = self._fit(pod, allowed, lost)
         if fit.nodes:
-            node = only_node or self._framework.find_best_node(pod).node
-            self._cache.add_pod(key, AssignedPod(pod, node))
+            best = self._framework.find_best_node(pod).node
+            assigned = AssignedPod(pod, best if best in fit.nodes else fit.nodes[0])
+            self._cache.add_pod(_key_of_replacement(key), assigned)
         return fit
 
-    def _fit(self, pod: PodInfo, only_node: str) -> Fit:
+    def _fit(self, pod: PodInfo, allowed: Collection[str] = (), lost: str = "") -> Fit:
         diagnosis, names = self._framework.run_filters(pod), self._cache.nodes.names
-        rows = [row for row in diagnosis.exists.rows() if only_node in ("", names[row])]
+        rows = [row for row in diagnosis.exists.rows() if names[row] != lost]
+        rows = [row for row in rows if not allowed or names[row] in allowed]
         if nodes := sorted(names[row] for row in rows if diagnosis.feasible[row]):
             return Fit(tuple(nodes))
         reasons = {reason for row in rows for reason in diagnosis.rejection_reasons_for_node(row)}
@@ -127,6 +139,16 @@ class SimulationLoader:
             if len(caches[PODS]) >= _REUSED_PODS_MIN:
                 self._reusable, self._loaded_s = simulation, self._clock.monotonic_s()
             return simulation
+
+
+def _as_unreachable(node: Node) -> Node:
+    taint: Taint = {"key": TAINT_UNREACHABLE, "effect": "NoSchedule"}
+    spec = msgspec.structs.replace(node.spec, taints=(*node.spec.taints, taint))
+    return msgspec.structs.replace(node, spec=spec)
+
+
+def _key_of_replacement(key: ObjectKey) -> ObjectKey:
+    return key[0], f"{key[1]}/replacement"
 
 
 def _without_claims(pod: PodInfo) -> PodInfo:

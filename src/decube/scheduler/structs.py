@@ -119,6 +119,7 @@ class Container(_PartialObjectBase, frozen=True):
     """The fields of a container that affect scheduling."""
 
     image: str = ""
+    image_pull_policy: str = ""
     resources: ResourceRequirements = ResourceRequirements()
     ports: tuple[ContainerPort, ...] = ()
     restart_policy: str = ""
@@ -382,6 +383,7 @@ class StorageClass(_PartialObjectBase, frozen=True):
     """The fields of a StorageClass that affect scheduling."""
 
     provisioner: str = ""
+    parameters: dict[str, str] = {}
     volume_binding_mode: str = "Immediate"
     allowed_topologies: tuple[TopologySelectorTerm, ...] = ()
 

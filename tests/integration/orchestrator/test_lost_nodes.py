@@ -8,6 +8,9 @@ from typing import TYPE_CHECKING, Any
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import wait_until
 
+from decube.client.rest import RestClient
+from decube.kit.net.unix_sockets import OWNER_SOCKET
+
 if TYPE_CHECKING:
     from pathlib import Path
 
@@ -27,6 +30,11 @@ def report(witness: str, silent: str) -> dict[str, Any]:
     annotations = {"decube.io/silent-peers": silent}
     metadata = {"name": witness, "namespace": "kube-node-lease", "annotations": annotations}
     return {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata}
+
+
+def reasons_of_problems(server: Orchestrator) -> list[str]:
+    client = RestClient(f"unix:{server.directory / 'data' / OWNER_SOCKET}", 30)
+    return [problem["reason"] for problem in client.call("GET", "/api/v1/problems")["problems"]]
 
 
 def test_two_witnesses_replace_the_pods_of_a_namespace_that_opts_in(tmp_path: Path) -> None:
@@ -49,12 +57,14 @@ def test_two_witnesses_replace_the_pods_of_a_namespace_that_opts_in(tmp_path: Pa
         create(server, node("a"), node("b"), node("c"))
         create(server, report("a", "dead,b,c"), report("b", "dead,c"))
         wait_until(lambda: "too many nodes are silent" in server.log.read_text(), "it holds back")
+        wait_until(lambda: "TooManySilentNodes" in reasons_of_problems(server), "it is a problem")
         assert nodes_of_pods("quick") == ["dead"]
 
         withdrawal = ("lease/b", "-n", "kube-node-lease", "decube.io/silent-peers=dead")
         server.kubectl("annotate", "--overwrite", *withdrawal)
         wait_until(lambda: nodes_of_pods("quick") in (["a"], ["b"], ["c"]), "the pod is replaced")
         assert nodes_of_pods("default") == ["dead"]
+        wait_until(lambda: "TooManySilentNodes" not in reasons_of_problems(server), "it has ended")
         reasons = 'jsonpath={.items[*].status.conditions[?(@.type=="Ready")].reason}'
         assert server.kubectl("get", "nodes", "-o", reasons).split() == ["NodeLost"]
         assert "NoExecute" not in server.kubectl("get", "node", "dead", "-o", "json")

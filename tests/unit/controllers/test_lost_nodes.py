@@ -3,15 +3,28 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+from unittest.mock import Mock
 
 import pytest
 from tests.support.orchestrator.controllers import Json, snapshot_of
+from tests.support.orchestrator.placement import simulation_of
 
-from decube.controllers.node_lifecycle.controller import NodeLifecycleController
 from decube.controllers.node_lifecycle.health import NODE_MONITOR_GRACE_S, NodeHealthTracker
-from decube.controllers.node_lifecycle.witnesses import find_suspects, suspects_max
-from decube.controllers.runtime.plan import DeleteStep
-from decube.kube.lost_nodes.verdict import WATCHED_PEERS_MAX, lost_since, silent_peers_of
+from decube.controllers.node_lifecycle.quick_eviction import QuickEvictionController
+from decube.controllers.node_lifecycle.witnesses import find_suspects
+from decube.kube.lost_nodes.verdict import (
+    WATCHED_PEERS_MAX,
+    lost_since,
+    silent_peers_of,
+    suspects_max,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from decube.controllers.runtime.plan import ReconcilePlan
+    from decube.kube.placement.simulation import Simulation
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 STAMP = "2026-01-01T00:00:00Z"
@@ -26,11 +39,15 @@ def node(name: str, status: str = "True", reason: str = "", **spec: object) -> J
         "kind": "Node",
         "metadata": {"name": name, "uid": name, "creationTimestamp": STAMP},
         "spec": spec,
-        "status": {"conditions": [{"type": "Ready", "status": status, "reason": reason, **times}]},
+        "status": {
+            "conditions": [{"type": "Ready", "status": status, "reason": reason, **times}],
+            "allocatable": {"memory": "4Gi", "pods": "10"},
+        },
     }
 
 
-LOST = node("dead", "Unknown", "NodeLost")
+TAINTS = [{"key": UNREACHABLE["key"], "effect": "NoSchedule"}]
+LOST = node("dead", "Unknown", "NodeLost", taints=TAINTS)
 
 
 def pod(metadata: Json = (), status: Json = (), owner: str = "ReplicaSet", **spec: object) -> Json:
@@ -56,9 +73,22 @@ def with_host_path(path: str = "/etc/localtime", *, is_read_only: bool) -> Json:
     return pod(volumes=volumes, containers=[{"name": "main", "volumeMounts": [mount]}])
 
 
-def is_evicted(item: Json, *others: Json, own: Json = LOST) -> bool:
-    plan = NodeLifecycleController().plan(own, snapshot_of(NOW, own, item, *others))
-    return any(isinstance(step, DeleteStep) for step in plan.steps)
+async def plan_for(own: Json, *items: Json, simulated: Sequence[Json] = ()) -> ReconcilePlan:
+    async def simulate() -> Simulation:
+        return simulation_of(own, *(simulated or items))
+
+    return await QuickEvictionController(simulate).reconcile(
+        own, snapshot_of(NOW, own, *items), Mock()
+    )
+
+
+async def is_evicted(item: Json, *others: Json, own: Json = LOST) -> bool:
+    return bool((await plan_for(own, item, *others)).deleted_uids)
+
+
+def sized(name: str, **metadata: object) -> Json:
+    container = {"name": "main", "resources": {"requests": {"memory": "3Gi"}}}
+    return pod({"name": name, "uid": name, **metadata}, containers=[container])
 
 
 def suspects(reports: dict[str, set[str]], *nodes: Json, leader: str = "") -> set[str]:
@@ -95,9 +125,11 @@ def test_a_report_has_a_limit() -> None:
 @pytest.mark.parametrize(
     "item", [pod(), pod(volumes=[{"name": "v", "emptyDir": {}}]), with_host_path(is_read_only=True)]
 )
-def test_a_stateless_pod_of_an_application_leaves_at_once(item: Json) -> None:
-    assert is_evicted(item, node("other"))
-    assert not is_evicted(item, node("other"), own=node("dead", "Unknown", "NodeStatusUnknown"))
+async def test_a_stateless_pod_of_an_application_leaves_at_once(item: Json) -> None:
+    assert await is_evicted(item, node("other"))
+    assert not await is_evicted(
+        item, node("other"), own=node("dead", "Unknown", "NodeStatusUnknown", taints=TAINTS)
+    )
 
 
 UNSAVED = {"type": "volumes.decube.io/UnsavedFiles", "message": '{"written": ["/data"]}'}
@@ -117,18 +149,34 @@ UNSAVED = {"type": "volumes.decube.io/UnsavedFiles", "message": '{"written": ["/
         pod(status={"conditions": [UNSAVED]}),
     ],
 )
-def test_other_pods_wait_for_their_tolerations(item: Json) -> None:
-    assert not is_evicted(item, node("other"))
+async def test_other_pods_wait_for_their_tolerations(item: Json) -> None:
+    assert not await is_evicted(item, node("other"))
 
 
-def test_a_pod_stays_if_no_other_node_could_run_it() -> None:
+async def test_a_pod_stays_if_no_other_node_could_run_it() -> None:
     cordon = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
-    assert not is_evicted(pod(), node("other", "False"))
-    assert not is_evicted(pod(), node("other", taints=[cordon]))
-    assert not is_evicted(pod(nodeSelector={"disk": "fast"}), node("other"))
+    assert not await is_evicted(pod(), node("other", "False"))
+    assert not await is_evicted(pod(), node("other", taints=[cordon]))
+    assert not await is_evicted(pod(nodeSelector={"disk": "fast"}), node("other"))
 
 
-def test_a_pod_stays_if_its_image_would_be_missing_or_another_version() -> None:
+async def test_only_the_pods_leave_that_have_room() -> None:
+    """A short cut ended healthy pods whose replacements stayed Pending."""
+    plan = await plan_for(LOST, node("other"), sized("a"), sized("b"))
+    assert plan.deleted_uids == {"a"}
+    assert [event.message.rpartition(", ")[2] for event in plan.events] == [
+        "but no other node has room for it"
+    ]
+
+
+async def test_an_old_simulation_does_not_give_the_same_room_twice() -> None:
+    earlier = node("other"), sized("a"), sized("b")
+    evicted = sized("b", deletionTimestamp=STAMP)
+    assert not (await plan_for(LOST, node("other"), sized("a"), evicted, simulated=earlier)).steps
+    assert (await plan_for(LOST, node("other"), sized("a"), evicted)).deleted_uids == {"a"}
+
+
+async def test_a_pod_stays_if_its_image_would_be_missing_or_another_version() -> None:
     """A short cut ended a healthy pod for one that could not start, or upgraded the application."""
     image = "registry.example/shop:latest"
 
@@ -136,14 +184,14 @@ def test_a_pod_stays_if_its_image_would_be_missing_or_another_version() -> None:
         names = [image, f"registry.example/shop@sha256:{digit * 64}"]
         return item | {"status": item["status"] | {"images": [{"names": names}]}}
 
-    def leaves(policy: str, other: Json) -> bool:
+    async def leaves(policy: str, other: Json) -> bool:
         item = pod(containers=[{"name": "main", "image": image, "imagePullPolicy": policy}])
-        return is_evicted(item, other, own=with_image(LOST, "1"))
+        return await is_evicted(item, other, own=with_image(LOST, "1"))
 
     others = node("other"), with_image(node("other"), "1"), with_image(node("other"), "2")
-    assert [leaves("Never", other) for other in others] == [False, True, False]
-    assert [leaves("IfNotPresent", other) for other in others] == [True, True, False]
-    assert [leaves("Always", other) for other in others] == [True, True, True]
+    assert [await leaves("Never", other) for other in others] == [False, True, False]
+    assert [await leaves("IfNotPresent", other) for other in others] == [True, True, False]
+    assert [await leaves("Always", other) for other in others] == [True, True, True]
 
 
 def test_a_lost_node_is_tainted_only_after_its_grace_period() -> None:

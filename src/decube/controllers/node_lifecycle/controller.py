@@ -1,7 +1,5 @@
 """Taints nodes by condition, and evicts the pods that do not tolerate a `NoExecute` taint.
 
-On a node that is confirmed lost, the stateless pods of applications do not wait for that.
-
 `tolerationSeconds` counts from when this server first saw the taint. So after a restart, no pod is
 evicted for time that passed while the server was down.
 """
@@ -10,7 +8,7 @@ from __future__ import annotations
 
 import math
 from functools import partial
-from typing import TYPE_CHECKING, Final, override
+from typing import TYPE_CHECKING, override
 
 import msgspec
 
@@ -33,27 +31,16 @@ from decube.kube.conditions import (
     with_condition,
     with_observed_generation,
 )
-from decube.kube.kinds import NAMESPACES, NODES, PODS
-from decube.kube.lost_nodes.replacement import is_replaced_quickly
-from decube.kube.lost_nodes.verdict import is_lost
+from decube.kube.kinds import NODES, PODS
 from decube.kube.metadata import ObjectKey, is_terminating, key_of, name_of, namespace_of, uid_of
-from decube.kube.node_affinity import RequiredNodeAffinityMatcher
 from decube.kube.nodes import is_node_ready, is_node_unreachable
-from decube.kube.placement.images import can_continue_on
-from decube.kube.pods import has_no_containers, init_and_regular_containers, is_ready, is_terminal
-from decube.kube.taints import (
-    find_toleration,
-    is_out_of_service,
-    taints_of,
-    untolerated_blocking_taints,
-)
+from decube.kube.pods import has_no_containers, is_ready, is_terminal
+from decube.kube.taints import find_toleration, is_out_of_service, taints_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from decube.controllers.runtime.snapshot import CachedObject, CacheSnapshot
-
-_LOST_NODE_RECHECK_S: Final = 5.0
 
 
 class _NodeEvictionState(msgspec.Struct):
@@ -75,7 +62,6 @@ class NodeLifecycleController(Controller[Node]):
     name = "node-lifecycle-controller"
     event_source = "taint-eviction-controller"
     kind = NODES
-    reads = (NAMESPACES,)
 
     def __init__(self) -> None:
         self._troubled: dict[str, _NodeEvictionState] = {}
@@ -120,8 +106,6 @@ class NodeLifecycleController(Controller[Node]):
             plan.steps += _plan_marking_pods_not_ready(bound_pods, state, now)
         else:
             state.marked_not_ready = {}
-        if is_lost(node):
-            pods = _plan_quick_evictions(plan, node, pods, snapshot)
         _plan_taint_evictions(plan, pods, taints, state, snapshot)
         return plan
 
@@ -143,42 +127,6 @@ def _plan_marking_pods_not_ready(
             yield plan_update(pod, partial(mark, version), "status")
 
 
-def _plan_quick_evictions(
-    plan: ReconcilePlan, lost: Node, pods: list[Pod], snapshot: CacheSnapshot
-) -> list[Pod]:
-    """Plan evicting the pods of a lost node that another node can replace. Return the others."""
-    remaining = []
-    for pod in pods:
-        labels = snapshot.object_labels(NAMESPACES, "", namespace_of(pod))
-        if is_terminal(pod) or not is_replaced_quickly(pod, labels):
-            remaining.append(pod)
-        elif _has_other_node(pod, lost, snapshot):
-            cause = f"its node {pod['spec']['nodeName']} is lost"
-            plan.steps.append(_plan_eviction(pod, snapshot.timestamp, cause))
-        else:  # If its node is only cut off, evicting it would cause a restart for nothing.
-            remaining.append(pod)
-            plan.requeue_after_s = _LOST_NODE_RECHECK_S
-    return remaining
-
-
-def _has_other_node(pod: Pod, lost: Node, snapshot: CacheSnapshot) -> bool:
-    """Return whether a ready node matches a pod's node affinity, tolerations and images."""
-    containers = list(init_and_regular_containers(pod["spec"]))
-    affinity = RequiredNodeAffinityMatcher(pod["spec"])
-    tolerations = pod["spec"].get("tolerations", ())
-    nodes = (
-        snapshot.decode_full_object(cached)
-        for cached in snapshot.list_undecoded_objects(NODES)
-        if affinity.matches(cached.name, cached.labels)
-    )
-    return any(
-        is_node_ready(node)
-        and not untolerated_blocking_taints(taints_of(node), tolerations)
-        and all(can_continue_on(container, lost, node) for container in containers)
-        for node in nodes
-    )
-
-
 def _plan_taint_evictions(
     plan: ReconcilePlan,
     pods: list[Pod],
@@ -198,7 +146,7 @@ def _plan_taint_evictions(
         if remaining_s > 0:
             plan.requeue_after_s = shortest_requeue_delay_s([plan.requeue_after_s, remaining_s])
         else:
-            plan.steps.append(_plan_eviction(pod, snapshot.timestamp))
+            plan.steps.append(plan_eviction(pod, snapshot.timestamp))
 
 
 def min_toleration_s(pod: Pod, taints: list[Taint]) -> float | None:
@@ -212,7 +160,8 @@ def min_toleration_s(pod: Pod, taints: list[Taint]) -> float | None:
     return shortest_requeue_delay_s(limits_s)
 
 
-def _plan_eviction(pod: Pod, now: str, cause: str = "") -> Step:
+def plan_eviction(pod: Pod, now: str, cause: str = "") -> Step:
+    """Plan marking a pod as disrupted, and deleting it. The default `cause` is a taint."""
     disruption = disruption_target_condition(
         "DeletionByTaintManager", cause or "Taint manager: deleting due to NoExecute taint"
     )

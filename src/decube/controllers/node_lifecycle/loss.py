@@ -14,19 +14,14 @@ from typing import TYPE_CHECKING, Final, override
 import structlog
 
 from decube.controllers.node_lifecycle.health import with_node_conditions_unknown
-from decube.controllers.node_lifecycle.witnesses import find_suspects, suspects_max
+from decube.controllers.node_lifecycle.witnesses import find_suspects, report_of
 from decube.controllers.runtime.controller import ControllerContext, CustomQueueController
 from decube.controllers.runtime.plan import plan_update, send_api_writes, warning_event
 from decube.controllers.runtime.snapshot import CachedObject
 from decube.kit.errors import Compacted
 from decube.kit.tasks import run_all
 from decube.kube.kinds import LEASES, NODES
-from decube.kube.lost_nodes.verdict import (
-    LOST_REASON,
-    SILENT_PEERS_ANNOTATION,
-    is_lost,
-    silent_peers_of,
-)
+from decube.kube.lost_nodes.verdict import LOST_REASON, is_lost, suspects_max
 from decube.kube.namespaces import NODE_LEASE_NAMESPACE
 
 if TYPE_CHECKING:
@@ -42,7 +37,6 @@ _RESPONSE_WAIT_S: Final = 1.5
 _RETRY_S: Final = 0.25
 _RECHECK_S: Final = 5.0
 _KEY: Final = "nodes"
-_ANNOTATION: Final = SILENT_PEERS_ANNOTATION.encode()
 _log = structlog.get_logger("decube.nodes")
 
 
@@ -87,8 +81,8 @@ class NodeLossController(CustomQueueController[str]):
         if lease.namespace != NODE_LEASE_NAMESPACE:
             return False
         old = self._reports.pop(lease.name, None)
-        if not is_deleted and lease.raw_json_contains(_ANNOTATION):
-            self._reports[lease.name] = silent_peers_of(lease.decode())
+        if not is_deleted and (report := report_of(lease)):
+            self._reports[lease.name] = report
         return self._reports.get(lease.name) != old
 
     @override
@@ -138,7 +132,7 @@ class NodeLossController(CustomQueueController[str]):
         snapshot = context.new_cache_snapshot()
         if (node := snapshot.get(NODES, "", name)) is not None and not is_lost(node):
             message = f"the machine responds neither to {', '.join(witnesses)} nor to the leader"
-            mutate = partial(_with_node_lost, message=message, now=snapshot.timestamp)
+            mutate = partial(with_node_lost, message=message, now=snapshot.timestamp)
             result = await send_api_writes(context.registry, [plan_update(node, mutate, "status")])
             result.raise_if_any_write_failed()
             _log.warning("a node is lost", node=name, witnesses=",".join(witnesses))
@@ -146,7 +140,8 @@ class NodeLossController(CustomQueueController[str]):
         self._marked.add(name)
 
 
-def _with_node_lost(node: Node, message: str, now: str) -> Node:
+def with_node_lost(node: Node, message: str, now: str) -> Node:
+    """Return a node with the conditions of one that is confirmed lost."""
     node = with_node_conditions_unknown(node, now)
     conditions: list[NodeCondition] = [
         {**condition, "reason": LOST_REASON, "message": message, "lastTransitionTime": now}

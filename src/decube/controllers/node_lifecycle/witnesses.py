@@ -6,16 +6,21 @@ from collections import defaultdict
 from typing import TYPE_CHECKING, Final
 
 from decube.kube.kinds import NODES
+from decube.kube.lost_nodes.verdict import SILENT_PEERS_ANNOTATION, WITNESSES_MIN, silent_peers_of
 from decube.kube.nodes import ready_condition_status
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
-    from decube.controllers.runtime.snapshot import CacheSnapshot
+    from decube.controllers.runtime.snapshot import CachedObject, CacheSnapshot
+    from decube.kube.api import Lease
 
-_WITNESSES_MIN: Final = 2
-_SMALL_CLUSTER_NODES_MAX: Final = 4
-_SUSPECTS_MAX: Final = 10
+_ANNOTATION: Final = SILENT_PEERS_ANNOTATION.encode()
+
+
+def report_of(lease: CachedObject[Lease]) -> frozenset[str]:
+    """Return the nodes that a Lease reports as silent. Most have none, and are not decoded."""
+    return silent_peers_of(lease.decode()) if lease.raw_json_contains(_ANNOTATION) else frozenset()
 
 
 def find_suspects(
@@ -35,16 +40,9 @@ def find_suspects(
     return {
         name: names
         for name, names in witnesses.items()
-        if len(names) >= _WITNESSES_MIN
+        if len(names) >= WITNESSES_MIN
         or (names == [leader_host] and not _has_other_witness(snapshot, (name, leader_host)))
     }
-
-
-def suspects_max(node_count: int) -> int:
-    """Return how many nodes can be lost together. With more, the network is the likelier cause."""
-    if node_count <= _SMALL_CLUSTER_NODES_MAX:
-        return 1
-    return min(max(2, node_count // 10), _SUSPECTS_MAX)
 
 
 def _can_testify(snapshot: CacheSnapshot, name: str) -> bool:

@@ -29,13 +29,16 @@ _PATHS_OF_EVERY_MACHINE: Final = frozenset(
 
 def is_replaced_quickly(pod: Pod, namespace_labels: Mapping[str, str]) -> bool:
     """Return whether a pod is evicted as soon as its node is lost."""
-    is_opted_in = (
-        APPLICATION_LABEL in labels_of(pod) or namespace_labels.get(QUICK_REPLACEMENT) == "true"
-    )
+    is_opted_in = has_opted_in(labels_of(pod), namespace_labels)
     owner = controller_of(pod)
     # Other controllers wait for the old pod's end, or would repeat work that may have been done.
     has_replica_set = owner is not None and owner["kind"] == "ReplicaSet"
     return is_opted_in and has_replica_set and not _has_opted_out(pod) and is_stateless(pod)
+
+
+def has_opted_in(labels: Mapping[str, str], namespace_labels: Mapping[str, str]) -> bool:
+    """Return whether a pod belongs to an application, or its namespace asks for the same."""
+    return APPLICATION_LABEL in labels or namespace_labels.get(QUICK_REPLACEMENT) == "true"
 
 
 def is_stateless(pod: Pod) -> bool:

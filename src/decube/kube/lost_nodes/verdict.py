@@ -20,6 +20,9 @@ SILENT_PEERS_ANNOTATION: Final = "decube.io/silent-peers"
 """On a node's Lease: the nodes that no longer respond to it, with commas between them."""
 WATCHED_PEERS_MAX: Final = 8
 """A node watches no more peers, so no more of its report count."""
+WITNESSES_MIN: Final = 2
+_SMALL_CLUSTER_NODES_MAX: Final = 4
+_SUSPECTS_MAX: Final = 10
 
 
 def is_lost(node: Node) -> bool:
@@ -33,6 +36,13 @@ def lost_since(node: Node) -> datetime | None:
     ready = find_condition(node.get("status", {}).get("conditions"), "Ready")
     since = ready.get("lastTransitionTime")
     return datetime.fromisoformat(since) if since and is_lost(node) else None
+
+
+def suspects_max(node_count: int) -> int:
+    """Return how many nodes can be lost together. With more, the network is the likelier cause."""
+    if node_count <= _SMALL_CLUSTER_NODES_MAX:
+        return 1
+    return min(max(2, node_count // 10), _SUSPECTS_MAX)
 
 
 def silent_peers_of(lease: Lease) -> frozenset[str]:

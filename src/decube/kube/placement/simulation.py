@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection, Mapping
 
     from decube.kube.metadata import ObjectKey
 
@@ -27,10 +27,11 @@ class Simulation(Protocol):
         """Return where one more pod like this one could run."""
 
     def fit_replacements(
-        self, node: str, pods: Mapping[ObjectKey, str], *, after_others: bool
+        self, node: str, pods: Mapping[ObjectKey, Collection[str]], *, after_others: bool
     ) -> dict[ObjectKey, Fit]:
         """Return where pods of a node could run without it, one after the other.
 
-        `pods` has the only node that each may get, or "". With `after_others`, the node's other
-        replicas have been replaced first. A pod that is newer than the simulation gets no result.
+        `pods` has the only nodes that each may get; none for any. With `after_others`, the node's
+        other replicas have been replaced first. A pod that is newer than the simulation gets no
+        result. Nor does one that was terminating, since its replacement has its room already.
         """
