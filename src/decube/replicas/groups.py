@@ -3,20 +3,17 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from decube.backups.moves.plan import local_volumes, pods_using, sharing_a_pod
-from decube.kit.durations import parse_duration
 from decube.kube.local_volumes import MOVING, node_name_of_local_volume
 from decube.kube.metadata import annotations_of, is_terminating, name_of, uid_of
 from decube.kube.replicated_volumes import (
     COPY_ID,
     COPY_OF,
-    MAX_LOSS,
-    MAX_LOSS_S_DEFAULT,
     copy_node_of,
     is_copy,
+    max_loss_s_of,
     wants_copy,
 )
 from decube.replicas.protocol import CopiedVolume
@@ -83,7 +80,7 @@ class Group(NamedTuple):
     @property
     def max_loss_s(self) -> float:
         """The duration of writes that a failover may lose without a person."""
-        return min(_max_loss_s(member.claim) for member in self.members)
+        return min(max_loss_s_of(member.claim) for member in self.members)
 
     def pairing(self) -> Pairing | None:
         """Return its volumes with their copies, if each has one on `copy_node`."""
@@ -118,12 +115,3 @@ def find_groups(
         pods = pods_using(state.pods, state.namespace, shared & remaining)
         yield Group(state.namespace, members, pods, tuple(sorted(shared - remaining)))
         remaining -= shared
-
-
-def _max_loss_s(claim: PersistentVolumeClaim) -> float:
-    """Return 0 for an invalid value, which leaves each loss to a person."""
-    if MAX_LOSS not in annotations_of(claim):
-        return MAX_LOSS_S_DEFAULT
-    with suppress(ValueError):
-        return max(parse_duration(annotations_of(claim)[MAX_LOSS]).seconds, 0.0)
-    return 0.0

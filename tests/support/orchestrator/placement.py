@@ -10,7 +10,9 @@ from decube.applications.names import REBALANCE_ANNOTATION, labels_of
 from decube.applications.placement.replicas import Replicas
 from decube.kit.clock import ManualClock
 from decube.kit.version import product_version
+from decube.kube.fencing.marks import FENCING_LABEL
 from decube.kube.metadata import new_controller_reference
+from decube.kube.networks import ISOLATES_PODS
 from decube.kube.replicated_volumes import REPLICATED, STATUS
 from decube.kube.version import kubelet_version
 from decube.scheduler.simulation import SchedulerSimulation
@@ -31,7 +33,8 @@ def node(name: str, memory: str = "4Gi", digest: str = "a", **spec: object) -> J
         "images": [{"names": names, "sizeBytes": 1000}] if digest else [],
         "nodeInfo": {"kubeletVersion": kubelet_version(product_version())},
     }
-    metadata = {"name": name, "labels": {"kubernetes.io/hostname": name}}
+    labels = {"kubernetes.io/hostname": name, FENCING_LABEL: "true"}
+    metadata = {"name": name, "labels": labels, "annotations": {ISOLATES_PODS: "true"}}
     kind = {"apiVersion": "v1", "kind": "Node"}
     return {**kind, "metadata": metadata, "spec": spec, "status": status}
 

@@ -9,13 +9,17 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from tests.support.orchestrator.placement import WITH_CLAIM, claim, node, service, simulation_of
 
+from decube.applications.names import labels_of
 from decube.applications.placement.replicas import PREFETCH_FAILURE
 from decube.applications.status.services import ObservedApplication
 from decube.applications.status.survival.inputs import EntryPoint, SurvivalInputs, Volume
 from decube.applications.status.survival.verdict import judge_survival
 from decube.kube.databases.instances import CLUSTER_LABEL, PRIMARY, ROLE_LABEL
 from decube.kube.databases.replicated import DATABASE_LABEL, STATUS_ANNOTATION, digest_of
+from decube.kube.fencing.marks import SINGLETON
 from decube.kube.local_volumes import OnDiskVolumeRecord, VolumeDirectoryState, to_persistent_volume
+from decube.kube.nodes import LABEL_ZONE
+from decube.kube.replicated_volumes import MAX_LOSS
 from decube.kube.unnamed_volumes.protocol import UNSAVED
 
 if TYPE_CHECKING:
@@ -82,6 +86,7 @@ async def test_spread_replicas_survive_and_a_single_one_recovers() -> None:
             "fails: no other machine m",
         ),
         (node("m2", digest=""), {}, "unknown: no other machine has its image yet"),
+        (node("m2", digest="b"), {}, "unknown: the other machines have another version of web:1"),
         (node("m2"), {"volumes": [{"name": "a", "hostPath": {"path": "/srv"}}]}, "unknown: it mou"),
     ],
 )
@@ -199,3 +204,86 @@ async def test_addresses_of_machines_are_a_condition() -> None:
     entry = EntryPoint("web", ["10.0.0.1", "10.0.0.2"])
     survival = await judge(service("web", "m1", "m2"), entry_points=[entry])
     assert (survival.outcome, "another machine's" in survival.conditions[0]) == ("survives", True)
+
+
+async def test_a_quick_recovery_needs_witnesses() -> None:
+    """It promised seconds where no node could confirm the loss."""
+    web, foreign = service("web", "m1"), node("m3")
+    foreign["metadata"]["annotations"].clear()
+    for nodes, servers, is_late in (
+        (THREE, [], False),
+        (THREE[:2], ["m2"], False),
+        (THREE[:2], ["m2", "elsewhere"], True),
+        ([*THREE[:2], foreign], ["m2"], True),
+    ):
+        survival = await judge(web, nodes=nodes, server_machines=servers)
+        assert ("six minutes" in worst(survival)) == is_late
+
+
+WEB_PODS = {"topologyKey": LABEL_ZONE, "labelSelector": {"matchLabels": labels_of("shop", "web")}}
+
+
+@pytest.mark.parametrize(
+    ("zones", "spec"),
+    [
+        (
+            "aa",
+            {
+                "affinity": {
+                    "podAntiAffinity": {
+                        "requiredDuringSchedulingIgnoredDuringExecution": [WEB_PODS]
+                    }
+                }
+            },
+        ),
+        ("ab", {"topologySpreadConstraints": [WEB_PODS | {"whenUnsatisfiable": "DoNotSchedule"}]}),
+    ],
+)
+def test_a_dead_machine_still_counts_for_its_zone(zones: str, spec: Json) -> None:
+    """The simulation removed the node, and so found room that the scheduler then denied."""
+    nodes = [node("m1"), node("m2")]
+    for item, zone in zip(nodes, zones, strict=True):
+        item["metadata"]["labels"][LABEL_ZONE] = zone
+    pods = service("web", "m1", *["m2"] * (zones == "ab"), **spec).pods
+    simulation, key = simulation_of(*nodes, *pods), ("shop", "web-1-0")
+    before = simulation.fit_another(key)
+    assert not simulation.fit_replacements("m1", {key: ()}, after_others=True)[key].nodes
+    assert simulation.fit_another(key) == before
+
+
+def singleton(machine: str) -> Replicas:
+    beat = service("beat", machine)
+    beat.pods[0]["metadata"]["annotations"][SINGLETON] = "beat"
+    return beat
+
+
+async def test_a_singleton_waits_for_its_fence_and_is_not_told_to_run_twice() -> None:
+    assert worst(await judge(singleton("m1"))).endswith("once this one is cut off; ")
+
+
+async def test_a_fence_closes_without_its_partner_and_the_last_server() -> None:
+    """The loss of a machine without any of the application's pods counted as harmless."""
+    inputs: Json = {"essential_servers": {"m2"}, "servers_needed": 1}
+    volumes = {"data": Volume(claim("Current"), ON_M1)}
+    survival = await judge(service("db", "m1", volumes=WITH_CLAIM), volumes=volumes, **inputs)
+    assert outcomes(survival)["m2"] == "fails"
+    assert outcomes(await judge(singleton("m1"), **inputs))["m2"] == "unknown"
+    assert outcomes(await judge(singleton("m1"), nodes=THREE[:2], **inputs))["m2"] == "fails"
+
+
+async def test_a_copy_that_may_lose_nothing_does_not_take_over() -> None:
+    strict = claim("Current")
+    strict["metadata"]["annotations"][MAX_LOSS] = "0s"
+    database = service("db", "m1", volumes=WITH_CLAIM)
+    survival = await judge(database, volumes={"data": Volume(strict, ON_M1)})
+    assert worst(survival).startswith("fails: its copy waits for `decube volumes promote`")
+
+
+@pytest.mark.parametrize(
+    ("image", "expected"),
+    [("postgres:18", "give the service db `x-decube"), ("postgres-exporter:1", "on the volume")],
+)
+async def test_postgres_is_advised_to_replicate_the_service(image: str, expected: str) -> None:
+    database = service("db", "m1", volumes=WITH_CLAIM)
+    database.deployment["spec"]["template"]["spec"]["containers"][0]["image"] = image
+    assert expected in worst(await judge(database, volumes={"data": Volume(claim(), ON_M1)}))

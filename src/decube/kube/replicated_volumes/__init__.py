@@ -11,11 +11,13 @@ The claim's `STATUS` only informs. It changes with the state, and not with each 
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Final, Literal
 
 import msgspec
 
+from decube.kit.durations import parse_duration
 from decube.kube.metadata import annotations_of
 
 if TYPE_CHECKING:
@@ -65,6 +67,15 @@ def copy_status(claim: PersistentVolumeClaim) -> CopyStatus | None:
         return msgspec.json.decode(annotations_of(claim).get(STATUS, ""), type=CopyStatus)
     except msgspec.DecodeError:
         return CopyStatus("Copying")
+
+
+def max_loss_s_of(claim: PersistentVolumeClaim) -> float:
+    """Return what a failover may lose. 0 for an invalid value leaves each loss to a person."""
+    if MAX_LOSS not in annotations_of(claim):
+        return MAX_LOSS_S_DEFAULT
+    with suppress(ValueError):
+        return max(parse_duration(annotations_of(claim)[MAX_LOSS]).seconds, 0.0)
+    return 0.0
 
 
 def copy_node_of(volume: PersistentVolume) -> str:

@@ -5,6 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
+from decube.kube.lost_nodes.timing import can_be_witness
+from decube.kube.lost_nodes.verdict import WITNESSES_MIN
+from decube.kube.nodes import is_node_ready
+
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
@@ -42,11 +46,23 @@ class SurvivalInputs:
     essential_servers: Collection[str] = ()
     """The machines without any one of which the control plane stops."""
     servers_needed: int = 2
+    server_machines: Collection[str] = ()
     volumes: Mapping[str, Volume] = field(default_factory=dict)
     """By the name of the claim."""
     entry_points: Sequence[EntryPoint] = ()
     simulation: Simulation | None = None
     exceeded_quota: str = ""
+
+    def has_witnesses(self, machine: str) -> bool:
+        """Return whether other nodes would confirm the loss of a machine within seconds."""
+        ready = [
+            name for name, node in self.nodes.items() if name != machine and is_node_ready(node)
+        ]
+        witnesses = {name for name in ready if can_be_witness(self.nodes[name])}
+        leaders = set(self.server_machines) - {machine}
+        return len(witnesses) >= WITNESSES_MIN or (
+            len(ready) == 1 and witnesses == leaders != set()
+        )
 
     @property
     def advice_on_servers(self) -> str:

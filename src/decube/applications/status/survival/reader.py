@@ -59,6 +59,7 @@ async def read_inputs(
         unready_services=[service.name for service in status.services if not service.is_ready],
         essential_servers={name for name in hosts if len(hosts) - hosts.count(name) < needed},
         servers_needed=needed,
+        server_machines=hosts,
         volumes=await _read_volumes(caches, namespace, objects),
         entry_points=await _read_entry_points(caches, objects),
         simulation=await needs.simulate_scheduler(),

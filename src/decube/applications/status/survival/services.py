@@ -19,10 +19,12 @@ from decube.applications.placement.replicas import (
 from decube.applications.status.survival.volumes import is_lost_with, node_of_copies, volumes_of
 from decube.applications.status.types import Effect
 from decube.images.references import is_cluster_image
+from decube.kube.fencing.marks import singleton_of
 from decube.kube.lost_nodes.replacement import is_replaced_quickly
 from decube.kube.metadata import annotations_of, controller_of, key_of, labels_of, name_of
 from decube.kube.node_affinity import RequiredNodeAffinityMatcher
 from decube.kube.nodes import is_node_ready
+from decube.kube.placement.images import can_continue_on
 from decube.kube.pods import is_active, is_ready
 from decube.kube.unnamed_volumes import protocol
 
@@ -42,6 +44,8 @@ if TYPE_CHECKING:
 
 _MORE_REPLICAS: Final = "give it `deploy.replicas: 2`"
 _MORE_ROOM: Final = "add a machine, or lower the reservations"
+_LATE: Final = "it starts on another machine after about six minutes"
+_MORE_WITNESSES: Final = "see `decube manual node-reference#lost-nodes` for what that takes"
 
 
 class ServiceLoss:
@@ -82,8 +86,12 @@ class ServiceLoss:
     def _describe_recovery(self, replicas: Replicas, pod: Pod) -> _Result:
         if volumes := volumes_of(pod["spec"], self._inputs):
             return "recovers", f"it starts on {node_of_copies(volumes)}", ""
+        if singleton_of(pod):
+            return "recovers", "it starts on another machine, once this one is cut off", ""
         if not is_replaced_quickly(pod, {}):
-            return "recovers", "it starts on another machine after about six minutes", ""
+            return "recovers", _LATE, ""
+        if not self._inputs.has_witnesses(self._machine):
+            return "recovers", f"{_LATE}, as too few nodes can confirm the loss", _MORE_WITNESSES
         return "recovers", "it starts on another machine", self._advise_on_spreading(replicas)
 
     def _judge_remaining(self, pods: list[Pod]) -> _Result | None:
@@ -112,7 +120,7 @@ class ServiceLoss:
             return "unknown", detail, "see `decube manual plans`"
         if not fit.nodes:
             return self._explain_misfit(replicas, pod, fit)
-        return self._judge_image(replicas, pod, fit)
+        return self._judge_image(replicas, pod, fit) or self._judge_version(pod, fit)
 
     def _explain_misfit(self, replicas: Replicas, pod: Pod, fit: Fit) -> _Result:
         if fit.lacking:
@@ -121,6 +129,13 @@ class ServiceLoss:
             if alone and alone.nodes:
                 return "unknown", f"{detail}, if other pods come first", _MORE_ROOM
             return "fails", detail, _MORE_ROOM
+        if _has_rules_on_other_pods(pod):
+            remedy = "relax them, or add a machine: the dead one and its pods still count for them"
+            return (
+                "fails",
+                "no other machine accepts it with its rules of spread or affinity",
+                remedy,
+            )
         if not RequiredNodeAffinityMatcher(pod["spec"]).matches_all_nodes:
             remedy = "add a machine that matches its placement and platform"
             return "fails", "no other machine may run it", remedy
@@ -143,6 +158,17 @@ class ServiceLoss:
         if is_nowhere:
             return "unknown", "no other machine has its image yet", ""
         return None
+
+    def _judge_version(self, pod: Pod, fit: Fit) -> _Result | None:
+        nodes = self._inputs.nodes
+        lost, others = (
+            nodes.get(self._machine),
+            (nodes[name] for name in fit.nodes if name in nodes),
+        )
+        if lost is None or any(can_continue_on(pod, lost, node) for node in others):
+            return None
+        detail = f"the other machines have another version of {image_of(pod)}"
+        return "unknown", detail, "deploy it with a tag that does not change, or with a digest"
 
     def _find_doubt(self, pod: Pod) -> _Result | None:
         """Return what may keep a service from working elsewhere."""
@@ -176,7 +202,7 @@ class ServiceLoss:
                 volumes = volumes_of(pod["spec"], self._inputs)
                 if not any(is_lost_with(volume, self._machine) for volume in volumes):
                     ranked.append((rank, key_of(pod), node_of_copies(volumes)))
-        pods = {key: node for _, key, node in sorted(ranked)}
+        pods = {key: [node] if node else [] for _, key, node in sorted(ranked)}
         if not pods:
             return {}
         return simulation.fit_replacements(self._machine, pods, after_others=after_others)
@@ -217,6 +243,15 @@ def daemon_pods(inputs: SurvivalInputs) -> dict[str, list[Pod]]:
 
 def _reference_of(replicas: Replicas) -> str:
     return reference_of(cast("Object", replicas.deployment))
+
+
+def _has_rules_on_other_pods(pod: Pod) -> bool:
+    spec = pod["spec"]
+    affinity, constraints = spec.get("affinity", {}), spec.get("topologySpreadConstraints") or ()
+    terms = affinity.get("podAffinity", {}), affinity.get("podAntiAffinity", {})
+    return any(term.get("requiredDuringSchedulingIgnoredDuringExecution") for term in terms) or any(
+        constraint["whenUnsatisfiable"] == "DoNotSchedule" for constraint in constraints
+    )
 
 
 def _unsaved_paths(pod: Pod) -> tuple[str, ...]:

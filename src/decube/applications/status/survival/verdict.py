@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, cast
 from msgspec.structs import replace
 
 from decube.applications.status.survival.databases import database_effects, instance_pods
+from decube.applications.status.survival.fences import fence_effects
 from decube.applications.status.survival.services import (
     ServiceLoss,
     daemon_pods,
@@ -39,7 +40,7 @@ async def judge_survival(inputs: SurvivalInputs, *, names_all_machines: bool) ->
     everywhere = list(_present_faults(inputs))
     losses, of_others = [], list(everywhere)
     for machine in sorted({*own, *inputs.nodes, *inputs.essential_servers}):
-        effects = list(_entry_point_effects(inputs, machine))
+        effects = [*_entry_point_effects(inputs, machine), *fence_effects(inputs, machine)]
         if machine in own:
             await asyncio.sleep(0)
             effects += (*volume_effects(inputs, machine), *database_effects(inputs, machine))

@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
+from decube.applications.names import SERVICE_LABEL
 from decube.applications.status.types import Effect
+from decube.cri.image_names import repository_of
 from decube.kube.local_volumes import is_local_path_volume, node_name_of_local_volume
-from decube.kube.replicated_volumes import copy_status
+from decube.kube.lost_nodes.timing import CUT_OFF_AFTER_S, LOST_AFTER_S
+from decube.kube.metadata import labels_of, name_of
+from decube.kube.replicated_volumes import MAX_LOSS, copy_status, max_loss_s_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from decube.applications.status.survival.inputs import SurvivalInputs, Volume
     from decube.kube.api import PodSpec
+
+_USUAL_TIMEOUT_S: Final = 40.0
 
 
 def volume_effects(inputs: SurvivalInputs, machine: str) -> Iterator[Effect]:
@@ -24,6 +30,9 @@ def volume_effects(inputs: SurvivalInputs, machine: str) -> Iterator[Effect]:
         if not is_lost_with(volume, machine) and machine in inputs.essential_servers:
             detail = "no server is left to promote its copy"
             yield Effect(subject, "fails", detail, inputs.advice_on_servers)
+        elif not is_lost_with(volume, machine) and _waits_for_person(volume, inputs, machine):
+            detail = "its copy waits for `decube volumes promote`: it loses more than `max-loss`"
+            yield Effect(subject, "fails", detail, f"raise its annotation {MAX_LOSS}")
         elif not is_lost_with(volume, machine):
             detail = "its copy takes over, without the last seconds of writes"
             yield Effect(subject, "recovers", detail)
@@ -31,7 +40,7 @@ def volume_effects(inputs: SurvivalInputs, machine: str) -> Iterator[Effect]:
             detail = f"its copy is not current: {copy.message or copy.state.lower()}"
             yield Effect(subject, "fails", detail)
         else:
-            yield Effect(subject, "fails", "it is only on this machine", _remedy(volume))
+            yield Effect(subject, "fails", "it is only on this machine", _remedy(name, inputs))
 
 
 def claim_names_of(spec: PodSpec) -> list[str]:
@@ -62,7 +71,24 @@ def node_of_copies(volumes: Sequence[Volume]) -> str:
     return nodes.pop() if len(nodes) == 1 else ""
 
 
-def _remedy(volume: Volume) -> str:
-    if volume.volume is None or not is_local_path_volume(volume.volume):
+def _waits_for_person(volume: Volume, inputs: SurvivalInputs, machine: str) -> bool:
+    noticed_s = LOST_AFTER_S if inputs.has_witnesses(machine) else _USUAL_TIMEOUT_S
+    return max_loss_s_of(volume.claim) < noticed_s + CUT_OFF_AFTER_S
+
+
+def _remedy(name: str, inputs: SurvivalInputs) -> str:
+    volume = inputs.volumes[name].volume
+    if volume is None or not is_local_path_volume(volume):
         return "use storage that other machines can mount"
+    for replicas in inputs.replicas:
+        spec = replicas.deployment["spec"]["template"]["spec"]
+        if name in claim_names_of(spec) and _is_postgres(spec["containers"][0]["image"]):
+            service = labels_of(replicas.deployment).get(
+                SERVICE_LABEL, name_of(replicas.deployment)
+            )
+            return f"give the service {service} `x-decube: {{replicated: true}}`"
     return "give it a copy, with `x-decube: {replicated: true}` on the volume"
+
+
+def _is_postgres(image: str) -> bool:
+    return repository_of(image).endswith("/postgres")
