@@ -15,7 +15,7 @@ from decube.applications.names import APPLICATION_LABEL
 from decube.applications.projects.recorder import ApplicationRecorder
 from decube.kit.clock import SystemClock
 from decube.kit.tasks import cancel_and_wait, wait_for_any
-from decube.kube.kinds import DEPLOYMENTS
+from decube.kube.kinds import DEPLOYMENTS, REPLICA_SETS
 from decube.model.reserved_keys import DEPLOYMENTS_PREFIX
 from decube.operations.terms import run_in_each_term, wait_for_first_row
 from decube.serving.operation_source import Cancellation, OperationSource
@@ -27,6 +27,7 @@ lazy from decube.applications.deployments.rest import DeploymentRoutes
 lazy from decube.applications.deployments.service import DeploymentService
 lazy from decube.applications.operations import find_deployments
 lazy from decube.applications.placement.leader import prepare_for_lost_machines
+lazy from decube.applications.placement.problems import find_placement_problems
 lazy from decube.applications.projects.rest import ProjectRoutes
 lazy from decube.applications.projects.service import ProjectService
 lazy from decube.applications.status.reader import StatusReader
@@ -39,6 +40,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from decube.applications.needs import ApplicationsNeeds
+    from decube.applications.placement.problems import Errors
     from decube.model.operations import OperationStatus
     from decube.model.problems import Problem
 
@@ -53,6 +55,7 @@ class ApplicationsPart(Part):
         self._needs = needs
         self._clock = SystemClock()
         self._recorder = ApplicationRecorder(needs, self._record, self._clock)
+        self._placement_errors: Errors = {}
 
     @cached_property
     def _projects(self) -> ProjectService:
@@ -123,13 +126,17 @@ class ApplicationsPart(Part):
             DEPLOYMENTS, APPLICATION_LABEL, lambda _namespace, _name: exists.set()
         )
         await wait_for_any(watch, exists.wait())
-        await prepare_for_lost_machines(self._needs, self._clock)
+        await prepare_for_lost_machines(self._needs, self._clock, self._placement_errors)
 
     async def _record(self, namespace: str, name: str) -> None:
         await self._projects.record(namespace, name)
 
     async def _find_problems(self) -> list[Problem]:
-        return await self._status.find_problems()
+        problems = await self._status.find_problems()
+        labels = frozenset((APPLICATION_LABEL,))
+        if sets := await self._needs.listers.list_with_labels(REPLICA_SETS, "", labels):
+            problems += find_placement_problems(sets, self._placement_errors, self._clock.now())
+        return problems
 
     async def _find_deployments(self, namespace: str, _id: str) -> list[OperationStatus]:
         of_leader = await self._deployments.statuses(namespace)

@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING
+from unittest.mock import AsyncMock
 
 import pytest
 from tests.support.orchestrator.placement import WITH_CLAIM, claim, node, service
 
 from decube.applications.names import REBALANCE_ANNOTATION
+from decube.applications.placement.attempts import report_failure
 from decube.applications.placement.prefetcher import (
     SPARE_NODES_MAX,
     find_nodes_to_prefetch,
     new_prefetch_pod,
 )
+from decube.applications.placement.problems import LASTING, find_placement_problems
+from decube.applications.placement.rebalancer import Rebalancer
 from decube.applications.placement.rebalancing import (
     find_replaced_pod,
     find_targets,
@@ -20,6 +25,8 @@ from decube.applications.placement.rebalancing import (
     nodes_with_same_image,
     why_replicas_stay,
 )
+from decube.applications.placement.replicas import PREFETCH_FAILURE, REBALANCE_FAILURE, since_key
+from decube.kit.clock import ManualClock
 from decube.kube.docker.pods import MAY_COMPLETE
 from decube.kube.pods import objects_referenced_by_pod
 from decube.kube.unnamed_volumes.protocol import UNSAVED
@@ -30,6 +37,7 @@ if TYPE_CHECKING:
     from tests.support.orchestrator.controllers import Json
 
 UNSAVED_FILES = {"type": UNSAVED, "status": "True", "message": '{"written": ["/uploads"]}'}
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
 
 def taint(effect: str) -> list[Json]:
@@ -121,3 +129,36 @@ def test_a_prefetching_node_can_read_no_secret_but_the_login() -> None:
     web = service("web", "m1", imagePullSecrets=[{"name": "login"}], volumes=volumes)
     referenced = objects_referenced_by_pod(new_prefetch_pod(web, "m2", []))
     assert {name for kind, _, name in referenced if kind == "secrets"} == {"login"}
+
+
+@pytest.mark.parametrize(
+    ("key", "reason"),
+    [(PREFETCH_FAILURE, "PrefetchFailed"), (REBALANCE_FAILURE, "RebalanceFailed")],
+)
+async def test_a_failure_that_lasts_is_a_problem(key: str, reason: str) -> None:
+    """Only the verdict of `apps status` showed it, so no alert told of it."""
+    web, api = service("web", "m1", "m1"), AsyncMock()
+    for message, now in (("first", NOW), ("second", NOW + LASTING / 2)):
+        await report_failure(api, web, key, message, now)
+        web.replica_set["metadata"] |= api.patch.call_args.args[-1]["metadata"]
+    assert not find_placement_problems([web.replica_set], {}, NOW + LASTING / 2)
+    (problem,) = find_placement_problems([web.replica_set], {}, NOW + LASTING)
+    assert (problem.subject, problem.reason) == ("Application shop/shop", reason)
+    assert problem.message.endswith(": second")
+    web.replica_set["metadata"]["annotations"][since_key(key)] = "2020-01-01"
+    assert not find_placement_problems([web.replica_set], {}, NOW + LASTING)
+
+
+def test_steps_that_keep_failing_are_one_problem_of_an_application() -> None:
+    """They were only logged."""
+    sets = [service(name, "m1").replica_set for name in ("web", "worker")]
+    problems = find_placement_problems(sets, {"shop": (NOW, "denied")}, NOW + LASTING)
+    assert [problem.reason for problem in problems] == ["PlacementFailed"]
+
+
+async def test_a_failure_ends_when_a_service_turns_moves_off() -> None:
+    web, api = service("web", "m1", "m1"), AsyncMock()
+    web.replica_set["metadata"]["annotations"][REBALANCE_FAILURE] = "no room"
+    web.deployment["metadata"]["annotations"][REBALANCE_ANNOTATION] = "false"
+    await Rebalancer(api, AsyncMock(), ManualClock()).step([web], [node("m1"), node("m2")])
+    assert api.patch.call_args.args[-1]["metadata"]["annotations"][REBALANCE_FAILURE] is None

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.applications.placement.replicas import since_key
 from decube.kube.kinds import REPLICA_SETS
-from decube.kube.metadata import key_of
+from decube.kube.metadata import annotations_of, key_of
+from decube.model.timestamps import rfc3339
 
 if TYPE_CHECKING:
     from collections.abc import Container
+    from datetime import datetime
 
     from decube.applications.placement.replicas import Replicas
     from decube.client.kubernetes.client import KubernetesClient
@@ -46,10 +49,15 @@ class Attempts:
 
 
 async def report_failure(
-    api: KubernetesClient, replicas: Replicas, annotation: str, message: str
+    api: KubernetesClient, replicas: Replicas, annotation: str, message: str, now: datetime
 ) -> None:
-    """Record a failure where the status of applications finds it, or remove it with ""."""
+    """Record a failure where the verdict and the problems find it, or remove it with ""."""
     message = message[:_MESSAGE_LENGTH_MAX]
     if message != replicas.failure(annotation):
-        patch = {"metadata": {"annotations": {annotation: message or None}}}
+        key = since_key(annotation)
+        since = annotations_of(replicas.replica_set).get(key) or rfc3339(now)
+        annotations = (
+            {annotation: message, key: since} if message else {annotation: None, key: None}
+        )
+        patch = {"metadata": {"annotations": annotations}}
         await api.patch(REPLICA_SETS, *key_of(replicas.replica_set), patch)

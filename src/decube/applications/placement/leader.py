@@ -20,6 +20,7 @@ from decube.kube.placement.pods import PREFETCH
 
 if TYPE_CHECKING:
     from decube.applications.needs import ApplicationsNeeds
+    from decube.applications.placement.problems import Errors
     from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
 
@@ -30,16 +31,21 @@ _OF_APPLICATION: Final = frozenset((APPLICATION_LABEL,))
 _log = structlog.get_logger("decube.applications")
 
 
-async def prepare_for_lost_machines(needs: ApplicationsNeeds, clock: Clock) -> None:
-    """Spread replicas and images until cancelled."""
+async def prepare_for_lost_machines(needs: ApplicationsNeeds, clock: Clock, errors: Errors) -> None:
+    """Spread replicas and images until cancelled. Keeps the namespaces that fail in `errors`."""
     await clock.sleep(_ROUND_S)
-    with connect(needs.kubeconfig) as api:
-        await _PlacementLoop(needs, api, clock).run()
+    try:
+        with connect(needs.kubeconfig) as api:
+            await _PlacementLoop(needs, api, clock, errors).run()
+    finally:
+        errors.clear()
 
 
 class _PlacementLoop:
-    def __init__(self, needs: ApplicationsNeeds, api: KubernetesClient, clock: Clock) -> None:
-        self._caches, self._clock = needs.listers, clock
+    def __init__(
+        self, needs: ApplicationsNeeds, api: KubernetesClient, clock: Clock, errors: Errors
+    ) -> None:
+        self._caches, self._clock, self._errors = needs.listers, clock, errors
         self._rebalancer = Rebalancer(api, needs.simulate_scheduler, clock)
         self._prefetcher = Prefetcher(api, clock)
         self._uids: set[str] = set()
@@ -52,6 +58,8 @@ class _PlacementLoop:
             namespaces = sorted(set(map(namespace_of, deployments)))
             busy = [name for name in namespaces if not is_scratch_namespace(name)]
             self._uids.clear()
+            for gone in self._errors.keys() - set(busy):
+                del self._errors[gone]
             while busy and self._clock.monotonic_s() < end_s:
                 busy = await self._step_all(busy)
                 await self._clock.sleep(_STEP_S)
@@ -70,11 +78,18 @@ class _PlacementLoop:
     async def _try_step(self, namespace: str) -> bool:
         await asyncio.sleep(0)
         try:
-            return await self._step(namespace)
+            is_busy = await self._step(namespace)
         except DecubeError as error:
             _log.warning("cannot spread replicas", namespace=namespace, error=error.message)
+            message = error.message
         except LookupError, TypeError, ValueError:  # One team's objects must not stop the others'.
             _log.exception("cannot spread replicas", namespace=namespace)
+            message = "an object of its namespace is malformed; the leader's log has the details"
+        else:
+            self._errors.pop(namespace, None)
+            return is_busy
+        since, _ = self._errors.get(namespace, (self._clock.now(), ""))
+        self._errors[namespace] = since, message
         return False
 
     async def _step(self, namespace: str) -> bool:

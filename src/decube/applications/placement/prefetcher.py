@@ -61,7 +61,7 @@ class Prefetcher:
     """Takes the next step for the services of a namespace, with one pull at a time on each node."""
 
     def __init__(self, api: KubernetesClient, clock: Clock) -> None:
-        self._api = api
+        self._api, self._clock = api, clock
         self._attempts = Attempts(_BACKOFF, clock)
 
     def keep_only(self, uids: Container[str]) -> None:
@@ -81,7 +81,7 @@ class Prefetcher:
                 continue
             lacking = find_nodes_to_prefetch(service, nodes, claims)
             if not lacking:
-                await report_failure(self._api, service, PREFETCH_FAILURE, "")
+                await self._report(service, "")
             for node in lacking:
                 if node not in busy and self._attempts.is_due(uid, node):
                     busy.add(node)
@@ -97,7 +97,7 @@ class Prefetcher:
             raise
         except DecubeError as error:
             message = f"the pod that would pull it is rejected: {error.message}"
-            await report_failure(self._api, service, PREFETCH_FAILURE, message)
+            await self._report(service, message)
 
     async def _finish(self, pod: Pod, service: Replicas | None, nodes: Sequence[Node]) -> None:
         """Delete a request that has ended, or that its node will not serve."""
@@ -106,10 +106,13 @@ class Prefetcher:
         if service and not is_terminal(pod) and not is_stuck and nodes_for(pod, nodes):
             return
         if service and (status.get("reason") == NOT_PULLED or phase_of(pod) == "Failed"):
-            await report_failure(self._api, service, PREFETCH_FAILURE, status.get("message", ""))
+            await self._report(service, status.get("message", ""))
         with suppress(NotFound):
             options = {"gracePeriodSeconds": 0, "preconditions": {"uid": uid_of(pod)}}
             await self._api.delete(PODS, *key_of(pod), options)
+
+    async def _report(self, service: Replicas, failure: str) -> None:
+        await report_failure(self._api, service, PREFETCH_FAILURE, failure, self._clock.now())
 
 
 def find_nodes_to_prefetch(service: Replicas, nodes: Sequence[Node], claims: Claims) -> list[str]:

@@ -72,11 +72,13 @@ class Rebalancer:
             return True
         for service in services:
             may_move = _application_of(service) not in changing and is_steady(service)
-            if may_move and not why_replicas_stay(service):
-                if await self._start_move(service, nodes):
-                    return True
-            else:
+            if not may_move:
                 self._observe(service)
+            elif why_replicas_stay(service):
+                self._observe(service)
+                await self._report(service, "")  # No further attempt would end it.
+            elif await self._start_move(service, nodes):
+                return True
         return False
 
     async def _start_move(self, service: Replicas, nodes: Sequence[Node]) -> bool:
@@ -84,21 +86,21 @@ class Rebalancer:
         uid, ages_s = uid_of(service.replica_set), self._observe(service, *targets)
         if not targets:
             self._attempts.reset(uid)
-            await report_failure(self._api, service, REBALANCE_FAILURE, "")
+            await self._report(service, "")
         settled = [name for name in targets if ages_s[name] >= SETTLE_S]
         if not settled or not self._attempts.is_due(uid):
             return False
         with_image = nodes_with_same_image(service, nodes)
         if not (settled := [name for name in settled if name in with_image]):
             message = "no other machine has the same version of the image yet"
-            await report_failure(self._api, service, REBALANCE_FAILURE, message)
+            await self._report(service, message)
             return False
         simulation = await self._simulate()
         with_room = simulation.fit_another(key_of(service.pods[0])).nodes if simulation else ()
         if not (settled := [name for name in settled if name in with_room]):
             self._observe(service)  # The next check comes when the targets have settled again.
             message = "no other machine has room for one" if simulation else ""
-            await report_failure(self._api, service, REBALANCE_FAILURE, message)
+            await self._report(service, message)
             return False
         self._attempts.count(uid)  # Now, because its node can reject the pod and so end the move.
         pod = new_surge_pod(service, settled)
@@ -108,7 +110,7 @@ class Rebalancer:
             raise
         except DecubeError as error:
             message = f"a further pod is rejected: {error.message}"
-            await report_failure(self._api, service, REBALANCE_FAILURE, message)
+            await self._report(service, message)
             return False
         return True
 
@@ -151,7 +153,7 @@ class Rebalancer:
         except DecubeError as error:
             return f"the old pod cannot be evicted: {error.message}"
         self._attempts.reset(uid_of(service.replica_set))
-        await report_failure(self._api, service, REBALANCE_FAILURE, "")
+        await self._report(service, "")
         return ""
 
     async def _give_up(self, service: Replicas, failure: str) -> None:
@@ -161,7 +163,10 @@ class Rebalancer:
             await self._api.delete(PODS, *key_of(surge), options)
         if failure:
             self._attempts.count(uid_of(service.replica_set))
-            await report_failure(self._api, service, REBALANCE_FAILURE, failure)
+            await self._report(service, failure)
+
+    async def _report(self, service: Replicas, failure: str) -> None:
+        await report_failure(self._api, service, REBALANCE_FAILURE, failure, self._clock.now())
 
     def _observe(self, service: Replicas, *states: str) -> dict[str, float]:
         """Note that a service is in these states and no others, and return for how long."""

@@ -55,6 +55,11 @@ class Replicas(NamedTuple):
         return annotations_of(self.replica_set).get(annotation, "")
 
 
+def since_key(annotation: str) -> str:
+    """Return the annotation that says since when a ReplicaSet has had a failure."""
+    return f"{annotation}-since"
+
+
 def group_replicas(
     deployments: Iterable[Deployment], replica_sets: Iterable[ReplicaSet], pods: Iterable[Pod]
 ) -> list[Replicas]:
