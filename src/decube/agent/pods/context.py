@@ -7,6 +7,7 @@ import shutil
 import time
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from decube.agent.fencing.activation import NodeFences
@@ -25,7 +26,6 @@ from decube.agent.runtime.images import ImageManager
 from decube.agent.runtime.isolation import PodCgroupAndUsernsManager
 from decube.agent.runtime.logs import pod_log_directory
 from decube.agent.runtime.prefetch import ImagePrefetcher
-from decube.agent.runtime.private_images import PrivateImages
 from decube.agent.runtime.prober import Prober
 from decube.agent.runtime.state import PodRuntimeState, WaitingReason
 from decube.agent.unnamed_volumes.tracker import UnnamedVolumeTracker
@@ -34,6 +34,7 @@ from decube.agent.volumes.termination_messages import (
     termination_message_from_file,
     termination_message_from_log,
 )
+from decube.images.private import PrivateImages
 from decube.kit.errors import Conflict, DecubeError, Internal, NotFound
 from decube.kit.net.ip_families import IPV4, first_of_family
 from decube.kube.docker.compose_networks import has_names
@@ -112,7 +113,8 @@ class PodWorkerDependencies:
         self.host_ports = host_ports
         self.devices = devices
         self.images = ImageManager(runtime, image_sources, self.references, self.events, clock)
-        self.images.private = PrivateImages(directory / "private-images.json")
+        on_damage = partial(events.record_node_event, "PrivateImagesUnknown", is_warning=True)
+        self.images.private = PrivateImages(runtime, on_damage)
         self.prefetcher = ImagePrefetcher(runtime, self.images, self.images.private)
         self.volumes = VolumeManager(
             directory,

@@ -21,9 +21,9 @@ if TYPE_CHECKING:
     from decube.agent.events import NodeEventRecorder
     from decube.agent.image_sources import ImageRegistryAndArchiveManager
     from decube.agent.references import PodReferencedObjectReader
-    from decube.agent.runtime.private_images import PrivateImages
     from decube.cri.client import ContainerRuntime
     from decube.cri.types import Image
+    from decube.images.private import PrivateImages
     from decube.kit.clock import Clock
     from decube.kube.api import Container, ImageVolumeSource, Pod
 
@@ -117,7 +117,7 @@ class ImageManager:
     async def _is_present(self, pod: Pod, image: str) -> bool:
         if (found := await self._runtime.images.find(image)) is None:
             return False
-        return self.private is None or self.private.allows(namespace_of(pod), found)
+        return self.private is None or await self.private.allows(namespace_of(pod), found)
 
     async def ensure_volume_image(self, pod: Pod, container: str, source: ImageVolumeSource) -> str:
         """Pull the image of an `image` volume, and return its id. Raises `ContainerStartError`."""

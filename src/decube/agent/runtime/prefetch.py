@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.agent.runtime.images import ImageManager
-    from decube.agent.runtime.private_images import PrivateImages
     from decube.cri.client import ContainerRuntime
+    from decube.images.private import PrivateImages
     from decube.kube.api import Pod, PodStatus
 
 _UNKNOWN_BYTES: Final = 500 * 2**20

@@ -22,6 +22,7 @@ from decube.cri.types import (
     SandboxConfig,
     SecurityOptions,
 )
+from decube.images.private import may_use_without_pull
 from decube.images.references import is_cluster_image, owning_namespaces
 from decube.jobs.executor.runtimes.interface import EXCHANGE, POD_EXCHANGE_PATH
 from decube.jobs.executor.supervisor import secret_files
@@ -113,7 +114,7 @@ class ContainerdPod:
         self._pipe: LogPipe | None = None
 
     async def prepare(self, note: Callable[[str], None]) -> None:
-        """Pull the image if it is absent, or if its tag is `latest`."""
+        """Pull the image if it is absent or private to other namespaces, or its tag is `latest`."""
         image = self._request["image"]
         if not is_cluster_image(image):
             await self._pull_if_needed(image, note)
@@ -123,7 +124,13 @@ class ContainerdPod:
             raise Internal(f"{image} is an image of the cluster: only pods of its namespace run it")
 
     async def _pull_if_needed(self, image: str, note: Callable[[str], None]) -> None:
-        is_present = await self._runtime.images.find(image) is not None
+        found, namespace = (
+            await self._runtime.images.find(image),
+            self._request.get("namespace", ""),
+        )
+        is_present = found is not None and await may_use_without_pull(
+            self._runtime, namespace, found
+        )
         if is_present and not _has_latest_tag(image):
             return
         note(f"pulling {image}")
