@@ -10,6 +10,8 @@ import pytest
 from tests.support.plan_clusters import NOW, Object, manifest, new_cluster, service, workload
 
 from decube.kit.errors import Exhausted
+from decube.kube.fencing.marks import SINGLETON
+from decube.kube.networks import ISOLATES_PODS
 from decube.kube.replicated_volumes import REPLICATED, STATUS
 from decube.plans.process import run_sandbox
 from decube.plans.types import (
@@ -171,10 +173,11 @@ def test_a_pod_follows_a_volume_that_the_drain_moves(cluster: list[bytes]) -> No
 
 
 @pytest.mark.parametrize(
-    ("kind", "loss"), [(Drain, ""), (LoseMachine, ", without the last seconds of writes")]
+    ("kind", "loss", "outage"),
+    [(Drain, "", "a while"), (LoseMachine, ", without the last seconds of writes", "about 55 s")],
 )
 def test_a_pod_follows_a_replicated_volume_to_its_copy(
-    cluster: list[bytes], kind: type[Drain | LoseMachine], loss: str
+    cluster: list[bytes], kind: type[Drain | LoseMachine], loss: str, outage: str
 ) -> None:
     objects = list(map(json.loads, cluster))
     claim = next(obj for obj in objects if obj["kind"] == "PersistentVolumeClaim")
@@ -185,7 +188,7 @@ def test_a_pod_follows_a_replicated_volume_to_its_copy(
     assert lines(report.entries, "volume") == [
         f"persistentvolumeclaim/data-db-0 switches to its copy on new-4{loss}"
     ]
-    assert "statefulset/db db-0 moves; is down for a while" in lines(report.entries)
+    assert f"statefulset/db db-0 moves; is down for {outage}" in lines(report.entries)
 
 
 def test_budget_blocks_a_drain(cluster: list[bytes]) -> None:
@@ -214,6 +217,52 @@ def test_pods_of_a_lost_machine_move_after_their_toleration(cluster: list[bytes]
         "statefulset/db db-0 is lost; goes down",
     ]
     assert report.virtual_s > 340
+
+
+@pytest.fixture(scope="module")
+def witnessed() -> list[Object]:
+    """Return a cluster whose nodes ping each other, and in which `new-1` has all pods."""
+    web, beat, plain = (workload(name, 1) for name in ("web", "beat", "plain"))
+    clock = workload("clock", 1, kind="StatefulSet")
+    for item in (web, beat):
+        item["spec"]["template"]["metadata"]["labels"]["decube.io/application"] = "shop"
+    for item in (beat, clock):
+        item["spec"]["template"]["metadata"]["annotations"] = {SINGLETON: item["metadata"]["name"]}
+    objects = list(
+        map(json.loads, new_cluster(1, [shop()[0], web, beat, clock, plain, database()]))
+    )
+    for obj in objects:
+        if obj["kind"] == "Node":
+            obj["metadata"].setdefault("annotations", {})[ISOLATES_PODS] = "true"
+        elif obj["kind"] == "PersistentVolumeClaim":
+            status = json.dumps({"state": "Current", "node": "new-2"})
+            obj["metadata"]["annotations"] |= {REPLICATED: "true", STATUS: status}
+    return objects
+
+
+def outages(entries: list[Entry]) -> dict[str, str]:
+    workloads = (entry for entry in entries if entry.category == "workload")
+    return {entry.subject.name: entry.message.rpartition("; ")[2] for entry in workloads}
+
+
+def test_a_loss_takes_as_long_as_in_the_cluster(witnessed: list[Object]) -> None:
+    """All pods waited for 340 s. With `--survive`, replicated volumes were stranded."""
+    objects = [json.dumps(obj).encode() for obj in witnessed]
+    expected = {
+        "web": "is down for about 7 s",
+        **dict.fromkeys(("beat", "clock", "db"), "is down for about 20 s"),
+        "plain": "is down for about 6 minutes",
+    }
+    report = plan(objects, AddMachines(count=2), LoseMachine(node="new-1"))
+    assert outages(report.entries) == expected
+    assert outages(plan(objects, AddMachines(count=2), survive=1).losses[0].entries) == expected
+
+
+def test_two_lost_machines_of_four_are_too_many_for_witnesses(witnessed: list[Object]) -> None:
+    objects = [json.dumps(obj).encode() for obj in witnessed]
+    losses = LoseMachine(node="new-1"), LoseMachine(node="new-2")
+    found = outages(plan(objects, AddMachines(count=3), *losses).entries)
+    assert (found["web"], found["db"]) == ("is down for about 6 minutes", "goes down")
 
 
 def test_deleted_claim_takes_its_volume_and_a_quota_blocks_pods(cluster: list[bytes]) -> None:

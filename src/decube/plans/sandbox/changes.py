@@ -24,6 +24,7 @@ from decube.model.https import ISSUER_KEY
 from decube.plans.manifests import comparable_json, without_string_data
 from decube.plans.sandbox.advice import ManifestAdvice
 from decube.plans.sandbox.coverage import describe_contents, describe_unreadable, find_unexamined
+from decube.plans.sandbox.failovers import lose_machine
 from decube.plans.sandbox.helm import take_over
 from decube.plans.sandbox.machines import copy_resource_slices, model_node, new_nodes
 from decube.plans.sandbox.subjects import new_subject
@@ -126,9 +127,8 @@ class ChangeMaker:
                 await self._drain(change.node, change.moves)
             case LoseMachine():
                 self._require_node(change.node, "get")
-                self._tracker.lose_node(change.node)
                 self._record("node", "info", "Lost", "is lost")
-                self.entries += await switch_to_copies(self._plane, change.node, is_lost=True)
+                lose_machine(self._plane, self._tracker, change.node, self.entries)
             case AddMachines():
                 await self._add_machines(change)
 
@@ -337,7 +337,7 @@ class ChangeMaker:
             self._record("node", "harm", "DrainBlocked", "cannot be drained: pods stay on it")
             self._record_blocked_evictions(node, blocked)
             return
-        self.entries += await switch_to_copies(plane, node, is_lost=False)
+        self.entries += await switch_to_copies(plane, node)
         if is_changed or pods:
             self._record("node", "info", "Drained", "is drained")
 

@@ -47,6 +47,7 @@ from decube.registry.storage.node_leases import NodeLeaseStore
 from decube.registry.storage.rows import decode_stored_object
 from decube.registry.webhooks.conversion import CustomResourceConverter
 from decube.scheduler.scheduler import run_scheduler_with_restarts
+from decube.scheduler.simulation import SimulationLoader
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine, Iterator
@@ -86,6 +87,8 @@ class ControlPlane:
         self.identity = request.user
         self.lost_nodes: dict[str, float] = {}
         """When each lost node sent its last heartbeat."""
+        self.fence_ends_s: dict[tuple[str, str], float] = {}
+        """By namespace and singleton: when its pod on a lost node is certainly cut off."""
         self._start, self._calls_webhooks = start, request.calls_webhooks
         self._tasks: list[asyncio.Task[Any]] = []
         self.clock = clock = VirtualClock(asyncio.get_running_loop(), start)
@@ -135,7 +138,7 @@ class ControlPlane:
         self.start_task(caches.run(), "watch-caches")
 
     def start_task(self, work: Coroutine[Any, Any, object], name: str) -> None:
-        """Run a task until the process ends. `raise_if_task_failed` reports its error."""
+        """Run a task in the background. `raise_if_task_failed` reports its error."""
         self._tasks.append(asyncio.create_task(work, name=name))
 
     def raise_if_task_failed(self) -> None:
@@ -203,6 +206,7 @@ class ControlPlane:
             aggregator=Aggregator(no_objects, self._listers, identity, self.clock),
             terminal_pods_max=options.terminal_pods_max,
             node_grace_s=self.settings.node_grace_s or NODE_MONITOR_GRACE_S,
+            simulate_scheduler=SimulationLoader(self.caches, self.clock).load,
             networks=self._networks,
             reserved=self._reserved,
             load_balancer_pool=self.settings.load_balancer_pool,

@@ -29,6 +29,7 @@ from decube.kit.net.ip_families import IPV4
 from decube.kube import kinds, local_volumes
 from decube.kube.devices.claims import resource_claim_names_of_pod, why_pod_cannot_use_claim
 from decube.kube.errors import StatusError, not_found
+from decube.kube.fencing.marks import singleton_of
 from decube.kube.metadata import (
     annotations_of,
     key_of,
@@ -154,8 +155,9 @@ class SimulatedNodes:
             if state.uid in self._frozen:
                 return
             if state.uid not in self._start_times_s:
-                self._start_times_s[state.uid] = clock.monotonic_s() + START_S
-                self._sync_after(key, START_S)
+                delay_s = self._wait_for_fence_s(key) + START_S
+                self._start_times_s[state.uid] = clock.monotonic_s() + delay_s
+                self._sync_after(key, delay_s)
             if clock.monotonic_s() < self._start_times_s[state.uid]:
                 return
         pod = self._read_pod(key)
@@ -170,6 +172,14 @@ class SimulatedNodes:
             await registry.delete(kinds.PODS, *key_of(pod), options, WriteOptions(is_cleanup=True))
         else:
             await self._write_status(new)
+
+    def _wait_for_fence_s(self, key: bytes) -> float:
+        """Return how long a singleton waits until its predecessor on a lost node is cut off."""
+        if not (ends_s := self._plane.fence_ends_s):
+            return 0.0
+        pod = self._read_pod(key)
+        end_s = ends_s.get((namespace_of(pod), singleton_of(pod)), 0.0)
+        return max(0.0, end_s - self._plane.clock.monotonic_s())
 
     async def _write_status(self, pod: Pod) -> None:
         options = WriteOptions(subresource="status", is_validated=True)

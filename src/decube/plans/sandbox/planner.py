@@ -29,6 +29,7 @@ from decube.plans.sandbox.breakage import BreakageJudge
 from decube.plans.sandbox.changes import ChangeMaker
 from decube.plans.sandbox.control_plane import ControlPlane
 from decube.plans.sandbox.databases import fail_over_databases
+from decube.plans.sandbox.failovers import lose_machine
 from decube.plans.sandbox.forks import run_in_fork
 from decube.plans.sandbox.loading import ClusterLoader
 from decube.plans.sandbox.long_waits import find_long_waits
@@ -215,10 +216,15 @@ class _Planner:
 
     def _lose(self, node: str, baseline: Outcome) -> MachineLoss:
         reader = OutcomeReader(self._plane, self._tracker)
-        self._tracker.lose_node(node)
-        self._run(self._wait_until_rest())
-        outcome = self._run(reader.read(is_complete=False))
-        return MachineLoss(node=node, entries=comparison.entries_of_loss(outcome, baseline))
+        failovers: list[Entry] = []
+
+        async def lose() -> Outcome:
+            lose_machine(self._plane, self._tracker, node, failovers)
+            await self._wait_until_rest()
+            return await reader.read(is_complete=False)
+
+        entries = comparison.entries_of_loss(self._run(lose()), baseline)
+        return MachineLoss(node=node, entries=[*failovers, *entries])
 
     def _note_assumptions(self, entries: list[Entry], autoscalers: list[dict[str, Any]]) -> None:
         unknowns, workloads = self._plane.unknowns, set()

@@ -137,6 +137,9 @@ class ClusterTracker:
         """By the uid of the pod."""
         self.ready_pods: defaultdict[Subject, Gauge] = defaultdict(Gauge)
         self.ready_endpoints: defaultdict[Subject, Gauge] = defaultdict(Gauge)
+        self.outages_s: dict[Subject, float] = {}
+        """For the workloads that a lost machine has taken down: how long until a pod was ready."""
+        self._down_since_s: dict[Subject, float] = {}
         self.exceeded_quotas: set[Subject] = set()
         self.last_write_s = plane.clock.monotonic_s()
         self._plane = plane
@@ -149,6 +152,7 @@ class ClusterTracker:
     def restart(self) -> None:
         """Take the present as the state before the changes."""
         self.earlier_pods, self.disruptions, self.exceeded_quotas = {}, {}, set()
+        self.outages_s, self._down_since_s = {}, {}
         self.last_write_s = self._plane.clock.monotonic_s()
         for gauge in (*self.ready_pods.values(), *self.ready_endpoints.values()):
             gauge.before = gauge.least = gauge.value
@@ -164,8 +168,10 @@ class ClusterTracker:
         """Count the pods of a node as down at once, long before the cluster notices."""
         self.last_write_s = self._plane.lost_nodes[node] = self._plane.clock.monotonic_s()
         for key in [key for key, pod in self.pods.items() if pod.node == node]:
-            row = self._plane.store.get(key)
+            old, row = self.pods[key], self._plane.store.get(key)
             self._update_pod(key, row.value if row else None)
+            if old.is_ready and not self.ready_pods[old.workload].value:
+                self._down_since_s[old.workload] = self.last_write_s
         for row in self._plane.store.rows_under(_SLICE_PREFIX):
             if node.encode() in row.value:
                 self._update_slice(row.key, row.value)
@@ -198,6 +204,9 @@ class ClusterTracker:
         if new is not None:
             self.pods[key] = new
             self.ready_pods[new.workload].add(new.is_ready)
+            if new.is_ready and new.workload in self._down_since_s:
+                since_s = self._down_since_s.pop(new.workload)
+                self.outages_s[new.workload] = self._plane.clock.monotonic_s() - since_s
             if new.disruption:
                 self.disruptions[new.uid] = new.disruption
         if old is not None:

@@ -20,7 +20,7 @@ from decube.kube.local_volumes import (
 )
 from decube.kube.metadata import key_of, labels_of, name_of, namespace_of
 from decube.kube.pods import pvc_name_of_pod_volume
-from decube.kube.replicated_volumes import copy_status
+from decube.kube.replicated_volumes import copy_status, max_loss_s_of
 from decube.plans.sandbox.subjects import new_subject
 from decube.plans.types import Entry
 from decube.registry.storage.rows import encode_for_storage
@@ -53,8 +53,11 @@ async def move_volume(plane: ControlPlane, move: VolumeMove) -> Entry:
     )
 
 
-async def switch_to_copies(plane: ControlPlane, node: str, *, is_lost: bool) -> list[Entry]:
-    """Put a node's replicated volumes on the nodes of their copies, and return the entries."""
+async def switch_to_copies(plane: ControlPlane, node: str, *, lost_s: float = 0.0) -> list[Entry]:
+    """Put a node's replicated volumes on the nodes of their copies, and return the entries.
+
+    `lost_s` is 0 for a switchover, and otherwise the time since the node was lost.
+    """
     entries = []
     for claim in list(plane.objects(kinds.PERSISTENT_VOLUME_CLAIMS)):
         status = copy_status(claim)
@@ -63,6 +66,8 @@ async def switch_to_copies(plane: ControlPlane, node: str, *, is_lost: bool) -> 
         volume = plane.get(kinds.PERSISTENT_VOLUMES, "", claim["spec"].get("volumeName", ""))
         if volume is None or node_name_of_local_volume(volume) != node:
             continue
+        if lost_s > max_loss_s_of(claim):
+            continue  # It waits for a person.
         await _put_on_node(plane, volume, status.node)
         entry = Entry(
             subject=new_subject(kinds.PERSISTENT_VOLUME_CLAIMS, *key_of(claim)),
@@ -71,7 +76,7 @@ async def switch_to_copies(plane: ControlPlane, node: str, *, is_lost: bool) -> 
             reason="VolumeSwitchedOver",
             message=f"switches to its copy on {status.node}",
         )
-        if is_lost:
+        if lost_s:
             await _remove_pods(plane, claim, node)
             message = f"{entry.message}, without the last seconds of writes"
             entry = replace(entry, severity="harm", reason="VolumeFailedOver", message=message)

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from decube.plans.sandbox.tracking import ClusterTracker, PodState
 
 _PODS_LISTED_MAX: Final = 100
+_SECONDS_MAX: Final = 120
 _REPLICATED_KINDS: Final[tuple[ResourceKind, ...]] = (
     kinds.DEPLOYMENTS,
     kinds.STATEFUL_SETS,
@@ -65,6 +66,8 @@ class WorkloadOutcome(msgspec.Struct, kw_only=True):
     is_disrupted: bool = False
     """Whether a pod was evicted, preempted or lost, and not deleted on purpose."""
     is_touched: bool = False
+    outage_s: float = 0
+    """How long a lost machine has left it without a ready pod, if it has returned."""
     causes: list[Cause] = []
 
 
@@ -111,6 +114,7 @@ def summarize_workloads(plane: ControlPlane, tracker: ClusterTracker) -> list[Wo
                 pod.uid in tracker.disruptions or pod.node in plane.lost_nodes
                 for pod in earlier[subject]
             ),
+            outage_s=tracker.outages_s.get(subject, 0),
             is_touched=bool(earlier[subject] or written_pods or (missing and not pods)),
         )
         if obj := replicated.get(subject):
@@ -226,7 +230,9 @@ def _describe_pods(workload: WorkloadOutcome) -> Iterator[str]:
 
 def _describe_availability(workload: WorkloadOutcome, *, is_down: bool) -> Iterator[str]:
     pods = workload.availability
-    if is_down:
+    if is_down and pods.after and workload.outage_s:
+        yield f"is down for about {_describe_duration(workload.outage_s)}"
+    elif is_down:
         yield "is down for a while" if pods.after else "goes down"
     elif workload.missing:
         yield f"{pods.after} of {pods.desired} are available in the end"
@@ -234,3 +240,9 @@ def _describe_availability(workload: WorkloadOutcome, *, is_down: bool) -> Itera
         yield f"{workload.unready} not ready"
     elif pods.desired and pods.least and workload.counts.keys() - {"start", "pending"}:
         yield f"at least {pods.least} {'stays' if pods.least == 1 else 'stay'} available"
+
+
+def _describe_duration(duration_s: float) -> str:
+    if duration_s < _SECONDS_MAX:
+        return f"{round(duration_s)} s"
+    return f"{round(duration_s / 60)} minutes"
