@@ -23,7 +23,7 @@ from decube.kube.nodes import LABEL_ARCH, LABEL_OS, SHUTTING_DOWN, node_owner_re
 from decube.kube.quantities import canonical_quantity
 from decube.kube.resource_lists import is_native_resource
 from decube.kube.version import parse_decube_agent_version
-from decube.kube.volume_kinds import KNOWS_DISK_IMAGES
+from decube.kube.volume_kinds import DISK_IMAGES_LABEL, KNOWS_DISK_IMAGES
 from decube.kube.volumes import SUPPORTS_LOCAL_VOLUMES
 
 if TYPE_CHECKING:
@@ -251,11 +251,15 @@ class NodeStatusUpdater:
         self._record_node_problem_events()
 
     async def _restore_os_and_arch_labels(self) -> None:
-        """Reset the Node's OS and architecture labels, like the kubelet's `updateNode`.
+        """Reset the labels of OS, architecture and features, like the kubelet's `updateNode`.
 
         This is the last step of a heartbeat, because an admission policy may deny it.
         """
-        labels = {key: self._host.labels()[key] for key in (LABEL_OS, LABEL_ARCH, FENCING_LABEL)}
+        keys, current = (
+            (LABEL_OS, LABEL_ARCH, FENCING_LABEL, DISK_IMAGES_LABEL),
+            self._host.labels(),
+        )
+        labels = {key: current[key] for key in keys}
         if (node := self._cached_node()) and not labels.items() <= labels_of(node).items():
             await self._api.patch(NODES, "", self._host.name, {"metadata": {"labels": labels}})
 

@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.agent.disk_images.support import find_obstacle
 from decube.agent.host_stats import (
     AVAILABLE_MEMORY_BYTES_MIN,
     allocatable_disk_bytes,
@@ -23,6 +24,7 @@ from decube.kube.nodes import KUBELET_PORT, pressure_conditions, well_known_node
 from decube.kube.quantities import Quantity, canonical_quantity
 from decube.kube.resource_lists import HUGE_PAGES_PREFIX
 from decube.kube.version import GIT_VERSION, kubelet_version
+from decube.kube.volume_kinds import DISK_IMAGES_LABEL
 from decube.model.timestamps import rfc3339
 
 if TYPE_CHECKING:
@@ -53,8 +55,9 @@ class NodeStatusBuilder(NamedTuple):
         return read_host_memory_usage().total_bytes
 
     def labels(self) -> dict[str, str]:
-        """Return the well-known labels that the kubelet sets, and the one for singletons."""
-        return well_known_node_labels(self.name, cpu_architecture()) | {FENCING_LABEL: "true"}
+        """Return the well-known labels that the kubelet sets, and those of DeCube's features."""
+        own = {FENCING_LABEL: "true", DISK_IMAGES_LABEL: "false" if find_obstacle() else "true"}
+        return well_known_node_labels(self.name, cpu_architecture()) | own
 
     def capacity(self) -> dict[str, str]:
         """Return `status.capacity`."""

@@ -13,6 +13,7 @@ from itertools import chain
 from typing import TYPE_CHECKING, Final, NamedTuple
 from weakref import WeakKeyDictionary
 
+from decube.scheduler.plugins.disk_images import DiskImagesPlugin
 from decube.scheduler.plugins.image_locality import ImageLocalityPlugin
 from decube.scheduler.plugins.image_version import ImageVersionPlugin
 from decube.scheduler.plugins.interface import (
@@ -132,6 +133,7 @@ class Framework:
         self._pod_affinity = InterPodAffinityPlugin(cache)
         self._images = ImageLocalityPlugin(cache.nodes)
         self._image_versions = ImageVersionPlugin(cache)
+        self._disk_images = DiskImagesPlugin(cache)
         self._states = PerPodResultCache(self._pre_filter)
         self._round_robin = 0
         # The replicas of an unschedulable pod are not filtered again until the cache changes.
@@ -186,6 +188,7 @@ class Framework:
             (True, 2, self._pod_affinity.score),
             (self._images.should_score(pod), 1, self._images.score),
             (self._image_versions.should_score(pod), _DECISIVE, self._image_versions.score),
+            (pod.claims, _DECISIVE, self._disk_images.score),
         ]
         exists = self.cache.nodes.exists.copy()
         return _PreFilterState(

@@ -233,6 +233,8 @@ def test_a_move_sends_changes_and_leaves_snapshots_on_their_node(tmp_path: Path)
         db.assert_nothing_is_lost()
         assert db.agents() == (target, source)
         assert db.files().is_symlink()
+        moved = db.kubectl("get", "pvc", "data-db-0", "-o", "jsonpath={.spec.volumeName}")
+        assert '"volumes.decube.io/kind": "sized"' in db.kubectl("get", "pv", moved, "-o", "json")
         assert describe(db.files() / "files") == original
         wait_until(lambda: len(snapshot_files(source)) == 1, "only the user's snapshot is left")
         volumes(db, "snapshots", "restore", "before", "--to", "old")

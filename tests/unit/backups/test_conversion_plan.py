@@ -10,9 +10,24 @@ from tests.unit.backups.test_move_plan import node
 from decube.backups.moves.conversion import plan_conversion
 from decube.backups.moves.devices import DeviceState
 from decube.backups.moves.plan import ClusterState
+from decube.backups.types import Volume
 from decube.kit.errors import Conflict
-from decube.kube.local_volumes import OnDiskVolumeRecord, VolumeDirectoryState, to_persistent_volume
-from decube.kube.volume_kinds import KIND, KNOWS_DISK_IMAGES, VolumeKind, kind_of, with_kind
+from decube.kube.local_volumes import (
+    STATE,
+    OnDiskVolumeRecord,
+    VolumeDirectoryState,
+    kind_of_successor,
+    to_persistent_volume,
+)
+from decube.kube.metadata import with_annotations
+from decube.kube.volume_kinds import (
+    ENFORCED_LIMIT,
+    KIND,
+    KNOWS_DISK_IMAGES,
+    VolumeKind,
+    kind_of,
+    with_kind,
+)
 
 VOLUME = to_persistent_volume(
     "data", "a", OnDiskVolumeRecord(), "Delete", VolumeDirectoryState.PRESENT
@@ -49,3 +64,28 @@ def test_an_older_agent_is_not_asked() -> None:
 def test_restored_files_that_exceed_the_limit_get_a_growing_volume() -> None:
     assert kind_of(with_kind(VOLUME, VolumeKind.SIZED, 1 << 30)) == "sized"
     assert kind_of(with_kind(VOLUME, VolumeKind.SIZED, 2 << 30)) == "growing"
+
+
+def test_a_restore_counts_the_blocks_and_inodes_of_many_small_files() -> None:
+    def restored(files: int) -> str:
+        saved = Volume(name="data", state="Saved", files=files, size_bytes=512 << 20)
+        return kind_of(with_kind(VOLUME, VolumeKind.SIZED, saved.disk_bytes_max))
+
+    assert (restored(100_000), restored(120_000)) == ("sized", "growing")
+
+
+@pytest.mark.parametrize(
+    ("state", "kind", "limit", "expected"),
+    [
+        ("Present", "sized", "1Gi", "sized"),
+        ("Present", "growing", "none", "growing"),
+        ("Present", "", "", "directory"),
+        ("Pending", "sized", "", "sized"),
+        ("Present", "sized", "", "directory"),  # It has fallen back, and may be above its limit.
+    ],
+)
+def test_a_move_keeps_the_kind_that_a_volume_really_has(
+    state: str, kind: str, limit: str, expected: str
+) -> None:
+    volume = with_annotations(VOLUME, {STATE: state, KIND: kind, ENFORCED_LIMIT: limit})
+    assert kind_of_successor(volume) == expected

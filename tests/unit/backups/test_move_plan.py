@@ -16,6 +16,7 @@ from decube.kube.local_volumes import (
     local_volume_path_and_affinity,
     new_local_volume_metadata,
 )
+from decube.kube.volume_kinds import DISK_IMAGES_LABEL, ENFORCED_LIMIT
 from decube.kube.volumes import SUPPORTS_LOCAL_VOLUMES
 
 HOSTNAME = "kubernetes.io/hostname"
@@ -42,7 +43,7 @@ def pod(on: str, *claims: str, **spec: object) -> Any:  # noqa: ANN401 - partial
     }
 
 
-def plan(nodes_of_claims: dict[str, str], *objects: Any, to: str = "") -> MovePlan:  # noqa: ANN401
+def plan(nodes_of_claims: dict[str, str], *objects: Any, to: str = "", limit: str = "") -> MovePlan:  # noqa: ANN401
     claims: dict[str, Any] = {}
     volumes: dict[str, Any] = {}
     for name, on in nodes_of_claims.items():
@@ -51,6 +52,7 @@ def plan(nodes_of_claims: dict[str, str], *objects: Any, to: str = "") -> MovePl
             "metadata": new_local_volume_metadata(on, name, VolumeDirectoryState.PRESENT),
             "spec": {**local_volume_path_and_affinity(on, name), "claimRef": {"uid": name}},
         }
+        volumes[name]["metadata"]["annotations"][ENFORCED_LIMIT] = limit
     workloads = [obj for obj in objects if "template" in obj["spec"]]
     pods = [obj for obj in objects if "containers" in obj["spec"]]
     devices = DeviceState(
@@ -59,6 +61,7 @@ def plan(nodes_of_claims: dict[str, str], *objects: Any, to: str = "") -> MovePl
         [obj for obj in objects if obj.get("kind") == "ResourceClaim"],
     )
     nodes = {n: node(n) for n in "abc"}
+    nodes["c"]["metadata"]["labels"][DISK_IMAGES_LABEL] = "true"
     state = ClusterState("shop", nodes, volumes, claims, pods, workloads, devices)
     return plan_move(state, MoveRequest(volume=next(iter(claims)), node=to))
 
@@ -67,6 +70,12 @@ def test_volumes_that_are_linked_by_pods_go_to_the_emptiest_node() -> None:
     claims = {"one": "a", "two": "a", "three": "a", "alone": "a", "other": "b"}
     moved = plan(claims, pod("a", "one", "two"), pod("a", "two", "three"), pod("a", "alone"))
     assert (set(moved.volumes), moved.target, len(moved.pods)) == ({"one", "two", "three"}, "c", 2)
+
+
+def test_a_disk_image_goes_to_a_node_that_can_have_it() -> None:
+    """The move chose the emptiest node, and then failed there for the lack of xfsprogs."""
+    claims = {"one": "a", "other": "c"}
+    assert [plan(claims, limit=limit).target for limit in ("", "1Gi")] == ["b", "c"]
 
 
 def test_a_stateful_set_without_pods_keeps_each_replica_s_volumes_together() -> None:

@@ -16,6 +16,7 @@ from decube.kube.databases.instances import is_instance
 from decube.kube.local_volumes import (
     VolumeDirectoryState,
     is_local_path_volume,
+    kind_of_successor,
     node_name_of_local_volume,
     volume_directory_state,
 )
@@ -32,6 +33,7 @@ from decube.kube.nodes import is_node_ready
 from decube.kube.pods import is_active, is_terminal, pvc_name_of_pod_volume
 from decube.kube.resource_lists import parse_resources, pod_requests, resource_list_to_integers
 from decube.kube.taints import taints_of, untolerated_blocking_taints
+from decube.kube.volume_kinds import VolumeKind, can_make_disk_images
 from decube.kube.volumes import SUPPORTS_LOCAL_VOLUMES, is_volume_bound_to_claim
 from decube.model.selector import read_selector
 
@@ -98,7 +100,11 @@ def plan_move(state: ClusterState, request: MoveRequest) -> MovePlan:
         spec = workload["spec"]["template"]["spec"]
         if spec.get("nodeName") and any(used & group for used in _claim_sets(workload, local)):
             raise Conflict(f"{name_of(workload)} has a nodeName: remove it from its template")
-    return MovePlan(volumes, source, choose_target(state, source, target, pods), pods)
+    has_images = any(
+        kind_of_successor(volume) != VolumeKind.DIRECTORY for volume in volumes.values()
+    )
+    target = choose_target(state, source, target, pods, has_disk_images=has_images)
+    return MovePlan(volumes, source, target, pods)
 
 
 def require_local_volume(state: ClusterState, claim: str) -> PersistentVolume:
@@ -188,7 +194,14 @@ def require_movable(
             )
 
 
-def choose_target(state: ClusterState, source: str, requested: str, pods: Sequence[Pod]) -> str:
+def choose_target(
+    state: ClusterState,
+    source: str,
+    requested: str,
+    pods: Sequence[Pod],
+    *,
+    has_disk_images: bool = False,
+) -> str:
     """Return the requested node, or the suitable one with the fewest local volumes."""
     if requested and requested not in state.nodes:
         raise NotFound(f"there is no node {requested}: see `decube nodes list`")
@@ -196,6 +209,8 @@ def choose_target(state: ClusterState, source: str, requested: str, pods: Sequen
     devices = DeviceCheck(state.devices, pods)
     obstacles = {n: next(_obstacles(state, state.nodes[n], pods, devices), "") for n in names}
     if suitable := [name for name in names if not obstacles[name]]:
+        if has_disk_images:
+            suitable = [n for n in suitable if can_make_disk_images(state.nodes[n])] or suitable
         local = filter(is_local_path_volume, state.volumes.values())
         return min(suitable, key=Counter(map(node_name_of_local_volume, local)).__getitem__)
     reasons = "; ".join(f"{name} {obstacles[name]}" for name in names[:5])

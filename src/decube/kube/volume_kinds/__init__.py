@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.kube.metadata import annotations_of
+from decube.kube.metadata import annotations_of, labels_of
 from decube.kube.quantities import parse_quantity
 
 if TYPE_CHECKING:
-    from decube.kube.api import PersistentVolume, PersistentVolumeClaim, StorageClass
+    from decube.kube.api import Node, PersistentVolume, PersistentVolumeClaim, StorageClass
 
 
 class VolumeKind(StrEnum):
@@ -35,7 +35,9 @@ KIND_PARAMETER: Final = "kind"
 DEFAULT_KIND: Final = VolumeKind.DIRECTORY
 """The kind of a new volume for which neither its class nor its claim names one."""
 ENFORCED_LIMIT: Final = "volumes.decube.io/enforced-limit"
-"""The annotation in which an agent reports the capacity of a disk image, or `NO_LIMIT`."""
+"""The annotation in which an agent reports the capacity of a disk image, or `NO_LIMIT`.
+
+The claim gets a copy of it, for those who may not read PersistentVolumes."""
 NO_LIMIT: Final = "none"
 NEARLY_FULL: Final = "volumes.decube.io/nearly-full"
 """The annotation in which an agent reports, as "true", that a sized volume has little room."""
@@ -44,6 +46,8 @@ WITHOUT_LIMIT_CONDITION: Final = "VolumeWithoutLimit"
 """Of a claim that asks for a limit, and whose volume is older than that, or has fallen back."""
 KNOWS_DISK_IMAGES: Final = "agent.decube.io/disk-images"
 """The annotation of nodes whose agent has the code for disk images."""
+DISK_IMAGES_LABEL: Final = "decube.io/disk-images"
+"""Is "true" on the nodes whose machine has all that disk images need."""
 LIMIT_MIN: Final = "256Mi"
 """With its log, a smaller volume would be below the least size of an XFS file system."""
 
@@ -65,11 +69,16 @@ def is_disk_image(volume: PersistentVolume) -> bool:
     return kind_of(volume) != VolumeKind.DIRECTORY
 
 
-def kind_on_node(volume: PersistentVolume) -> VolumeKind:
+def kind_on_node(volume: PersistentVolume | PersistentVolumeClaim) -> VolumeKind:
     """Return the kind that a volume really has, as far as its agent has reported it."""
     if not (limit := annotations_of(volume).get(ENFORCED_LIMIT)):
         return VolumeKind.DIRECTORY
     return VolumeKind.GROWING if limit == NO_LIMIT else VolumeKind.SIZED
+
+
+def can_make_disk_images(node: Node) -> bool:
+    """Return whether a node's agent has found all that disk images need."""
+    return labels_of(node).get(DISK_IMAGES_LABEL) == "true"
 
 
 def limit_bytes_of(volume: PersistentVolume) -> int | None:

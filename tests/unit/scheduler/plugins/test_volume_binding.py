@@ -9,7 +9,8 @@ import pytest
 from msgspec.structs import replace
 from tests.support.cost import calls_on_loop
 
-from decube.kube.volumes import BETA_STORAGE_CLASS, BIND_COMPLETED, SELECTED_NODE
+from decube.kube.volume_kinds import DISK_IMAGES_LABEL, KIND
+from decube.kube.volumes import BETA_STORAGE_CLASS, BIND_COMPLETED, LOCAL_PROVISIONER, SELECTED_NODE
 from decube.scheduler.algorithm import SchedulingAlgorithm
 from decube.scheduler.cache.cache import AssignedPod, SchedulerCache
 from decube.scheduler.framework import Framework
@@ -338,3 +339,28 @@ def test_a_gang_that_fails_keeps_what_another_pod_has_assumed(
     assert algorithm.gang_schedule_pod_group(pods).failures
     assert storage.assumed_claims if has_volume else storage.assumed_nodes
     assert (cache.free_capacity_generation, cache.additions) == before
+
+
+@pytest.mark.parametrize(
+    ("of_claim", "of_class", "label", "count"),
+    [
+        ("sized", "", "true", 1),
+        ("", "growing", "true", 1),
+        ("", "", "true", 3),
+        ("sized", "", "false", 3),
+    ],
+)
+def test_a_disk_image_gets_a_node_that_can_have_it(
+    cache: SchedulerCache, of_claim: str, of_class: str, label: str, count: int
+) -> None:
+    """A claim with a size became a directory on a node without xfsprogs, beside one that had it."""
+    metadata = {"name": "node-1", "labels": {DISK_IMAGES_LABEL: label}}
+    node = {"metadata": metadata, "status": {"allocatable": {"pods": "10"}}}
+    cache.nodes.add_or_update_node(msgspec.convert(node, Node))
+    cache.storage.classes["own"] = replace(
+        cache.storage.classes["local"], provisioner=LOCAL_PROVISIONER, parameters={"kind": of_class}
+    )
+    add_claim(cache, "own", "", **{KIND: of_claim})
+    framework, pod = Framework(cache), pod_info()
+    chosen = {framework.find_best_node(pod).node for _ in range(3)}
+    assert ("node-1" in chosen, len(chosen)) == (True, count)
