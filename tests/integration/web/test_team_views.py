@@ -19,6 +19,7 @@ from tests.support.users import with_token
 from tests.support.waiting import wait_until
 
 from decube.kube import kinds
+from decube.kube.volume_kinds import ENFORCED_LIMIT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -147,6 +148,31 @@ def test_a_member_is_told_that_all_is_well_and_asks_for_no_nodes(
         expect(page.get_by_role("link", name="Nodes")).to_be_hidden()
         follow(page, "Deployments", "idle")
         page.get_by_role("heading", name="Events").wait_for()
+
+
+def test_a_claim_shows_its_kind_limit_and_snapshots(teams: Teams, chromium: Browser) -> None:
+    member = teams.add("sized")
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    claim = {
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "spec": spec | {"volumeName": "v"},
+    }
+    items = [claim | {"metadata": {"name": "data", "annotations": {ENFORCED_LIMIT: "300Mi"}}}]
+    for name, source in (("before", "data"), ("foreign", "other")):
+        kind = {"apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshot"}
+        of_claim = {"source": {"persistentVolumeClaimName": source}}
+        items.append(kind | {"metadata": {"name": name}, "spec": of_claim})
+    listing = json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
+    teams.server.kubectl("create", "-n", "sized", "-f", "-", given=listing)
+    with signed_in(chromium, member) as page:
+        follow(page, "Claims", "data")
+        expect(page.locator("dl.facts").filter(has_text="Limit")).to_contain_text(
+            "KindsizedLimit300Mi"
+        )
+        snapshots = page.get_by_role("region", name="Snapshots")
+        snapshots.get_by_role("link", name="before").wait_for()
+        expect(snapshots.get_by_role("link", name="foreign")).to_be_hidden()
 
 
 def test_a_long_table_of_a_summary_shows_its_rest(teams: Teams, chromium: Browser) -> None:

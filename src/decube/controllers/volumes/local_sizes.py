@@ -2,7 +2,7 @@
 
 A larger request becomes the capacity of the PersistentVolume. The agent grows a disk image to that,
 and reports it; only then does the claim show the new capacity. A team may not read
-PersistentVolumes, so a volume's troubles with its limit become conditions of its claim.
+PersistentVolumes, so a volume's limit and its troubles with it are copied to its claim.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from decube.kube.local_volumes import (
     is_local_path_volume,
     volume_directory_state,
 )
-from decube.kube.metadata import annotations_of
+from decube.kube.metadata import annotations_of, with_metadata
 from decube.kube.quantities import parse_quantity
 from decube.kube.volume_kinds import (
     ENFORCED_LIMIT,
@@ -56,8 +56,19 @@ class LocalVolumeSizeController(Controller[PersistentVolumeClaim]):
         if _with_capacity(volume, request) != volume:
             return ReconcilePlan([plan_update(volume, lambda old: _with_capacity(old, request))])
         status = _status_of(claim, volume)
-        is_current = status == claim["status"]
-        return ReconcilePlan([] if is_current else [plan_status_update(claim, status)])
+        if status != claim["status"]:
+            return ReconcilePlan([plan_status_update(claim, status)])
+        limit = annotations_of(volume).get(ENFORCED_LIMIT)
+        if limit != annotations_of(claim).get(ENFORCED_LIMIT):
+            return ReconcilePlan([plan_update(claim, lambda old: _with_limit(old, limit))])
+        return ReconcilePlan()
+
+
+def _with_limit(claim: PersistentVolumeClaim, limit: str | None) -> PersistentVolumeClaim:
+    others = {key: value for key, value in annotations_of(claim).items() if key != ENFORCED_LIMIT}
+    return with_metadata(
+        claim, {"annotations": others | ({ENFORCED_LIMIT: limit} if limit else {})}
+    )
 
 
 def _with_capacity(volume: PersistentVolume, request: str) -> PersistentVolume:

@@ -34,7 +34,7 @@ def reconcile(request: str, capacity: str, annotations: dict[str, str], owner: s
     snapshot = snapshot_of(datetime(2026, 1, 1, tzinfo=UTC), volume)
     for step in LocalVolumeSizeController().plan(claim, snapshot).steps:
         assert isinstance(step, UpdateStep)
-        return step.mutate(claim if step.subresource else volume)
+        return step.mutate(claim if step.name == "data" else volume)
     return {}
 
 
@@ -45,9 +45,15 @@ def test_an_ordinary_directory_costs_no_write() -> None:
 def test_the_claim_shows_a_new_capacity_only_when_the_node_has_reported_it() -> None:
     before = {KIND: "sized", ENFORCED_LIMIT: "1Gi"}
     assert reconcile("2Gi", "1Gi", before)["spec"]["capacity"] == {"storage": "2Gi"}
-    assert reconcile("2Gi", "2Gi", before) == {}
+    assert reconcile("2Gi", "2Gi", before)["status"]["capacity"] == {"storage": "1Gi"}
     after = before | {ENFORCED_LIMIT: "2Gi"}
     assert reconcile("2Gi", "2Gi", after)["status"]["capacity"] == {"storage": "2Gi"}
+
+
+@pytest.mark.parametrize("limit", ["1Gi", "none"])
+def test_the_claim_shows_the_limit_that_the_node_enforces(limit: str) -> None:
+    claim = reconcile("1Gi", "1Gi", {ENFORCED_LIMIT: limit})
+    assert claim["metadata"]["annotations"] == {ENFORCED_LIMIT: limit}
 
 
 def test_a_claim_cannot_enlarge_the_volume_of_another() -> None:

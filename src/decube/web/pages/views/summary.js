@@ -12,7 +12,7 @@ import { linkTo } from "./summaries/links.js";
 import { Node } from "./summaries/node.js";
 import { PrinterColumns } from "./summaries/printer_columns.js";
 import { Service } from "./summaries/service.js";
-import { Claim, ConfigMap } from "./summaries/storage.js";
+import { Claim, ConfigMap, Volume } from "./summaries/storage.js";
 import { Workload } from "./summaries/workload.js";
 
 /** What matters about each kind, by group and resource. Other kinds show their printer columns. */
@@ -20,6 +20,7 @@ const ESSENTIALS = {
   "/configmaps": ConfigMap,
   "/nodes": Node,
   "/persistentvolumeclaims": Claim,
+  "/persistentvolumes": Volume,
   "/pods": () => null,
   "/secrets": () => null,
   "/services": Service,
