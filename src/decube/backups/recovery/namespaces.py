@@ -41,6 +41,7 @@ from decube.kube.local_volumes import (
     volume_directory_state,
 )
 from decube.kube.metadata import annotations_of, is_terminating, name_of, uid_of
+from decube.kube.replicated_volumes import COPY_NODE
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -191,7 +192,9 @@ class NamespaceRecovery:
             else:
                 empty.add(name)
         for name in (empty & local.keys()) - on_lost:
-            patch = {"metadata": {"annotations": {STATE: str(VolumeDirectoryState.PENDING)}}}
+            # A volume that names a copy cannot start empty. It gets one again with its files.
+            annotations = {STATE: str(VolumeDirectoryState.PENDING), COPY_NODE: None}
+            patch = {"metadata": {"annotations": annotations}}
             await self._api.patch(PERSISTENT_VOLUMES, "", name_of(local[name]), patch)
         subjects = (f"{self._namespace}/{name}" for name in sorted(empty))
         self._attempt.notes += (f"{s} starts empty: it was unused, or excluded" for s in subjects)

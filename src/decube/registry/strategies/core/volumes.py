@@ -6,9 +6,11 @@ from typing import TYPE_CHECKING, Final, cast
 
 from decube.kube.api import PersistentVolume, PersistentVolumeClaim, TypedObjectReference
 from decube.kube.field_errors import IMMUTABLE, FieldErrorList
+from decube.kube.local_volumes import STATE, VolumeDirectoryState, volume_directory_state
 from decube.kube.metadata import Object, annotations_of
 from decube.kube.nodes import BETA_NODE_LABELS
 from decube.kube.quantities import parse_quantity
+from decube.kube.replicated_volumes import copy_node_of
 from decube.kube.schema.json_values import deep_copy
 from decube.kube.validation import formats
 from decube.kube.validation.claims import (
@@ -136,6 +138,7 @@ class PersistentVolumeStrategy(CoreV1BaseStrategy[PersistentVolume]):
         self, volume: PersistentVolume, old: PersistentVolume, errors: FieldErrorList
     ) -> None:
         """Validate that the source, `volumeMode` and `nodeAffinity` are unchanged."""
+        _validate_recreation(volume, old, errors)
         spec = volume["spec"]
         old_spec = _old_volume_spec_with_allowed_changes(spec, old["spec"])
         if any(spec.get(name) != old_spec.get(name) for name in _SOURCES):
@@ -164,6 +167,21 @@ class PersistentVolumeStrategy(CoreV1BaseStrategy[PersistentVolume]):
             path = f"spec.nodeAffinity.required.nodeSelectorTerms[{index}]"
             yield from node_selector_term_warnings(term, path)
         yield from deprecated_volume_type_warnings(spec, "spec")
+
+
+def _validate_recreation(
+    volume: PersistentVolume, old: PersistentVolume, errors: FieldErrorList
+) -> None:
+    """Protect the copy of a missing directory, which may be all that is left of its files."""
+    states = volume_directory_state(old), volume_directory_state(volume)
+    is_recreated = states == (VolumeDirectoryState.MISSING, VolumeDirectoryState.PENDING)
+    if is_recreated and (node := copy_node_of(volume)):
+        claim = volume["spec"].get("claimRef") or {}
+        detail = (
+            f"it has a copy on {node}, which the empty volume would overwrite: use "
+            f"`decube volumes promote {claim.get('namespace')}/{claim.get('name')}`"
+        )
+        errors.forbidden(f"metadata.annotations[{STATE}]", detail)
 
 
 def _old_volume_spec_with_allowed_changes(
