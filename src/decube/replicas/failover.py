@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from decube.backups.moves.cleanup import change
 from decube.backups.moves.plan import pods_using
-from decube.kit.errors import Conflict, NotFound, Unavailable
+from decube.kit.errors import Conflict, DecubeError, NotFound, Unavailable
 from decube.kube.deleted_volumes import UNDELETE_FOR
 from decube.kube.fencing.marks import CUT_OFF
 from decube.kube.fencing.table import cut_off_volume
@@ -122,14 +122,27 @@ class FailoverAttempt:
         await self._running.save(step="stopping the pods")
         await self._hold_claims()
         grace_s = max(map(termination_grace_period_s, await self._old_pods()), default=0)
-        await self._wait(lambda: self._delete_old_pods(is_forced=False), grace_s + _WAIT_S_MAX)
+        await self._wait(self._stop_old_pods, grace_s + _WAIT_S_MAX)
         await self._agents.ask(plan.source, AwaitWriters(plan.namespace, plan.claims), Done)
         await self._running.save(step="copying the last changes")
         await self._sessions.ensure(self._pairing).finish()
         reverse = tuple(CopiedVolume(v.claim, v.copy, v.source, plan.id) for v in plan.volumes)
-        await self._agents.ask(plan.source, Demote(reverse), Done)
+        with suppress(DecubeError):  # On a full disk, its first round has to complete that copy.
+            await self._agents.ask(plan.source, Demote(reverse), Done)
         require_promotable(await self._agents.ask(plan.target, Seal(plan.volumes), Age), None)
         return 0.0
+
+    async def _stop_old_pods(self) -> str:
+        """Give way to a failover if the node dies, before its copies are too old for one."""
+        if await self._is_source_silent():
+            raise Unavailable(f"the node {self._plan.source} has stopped reporting")
+        return await self._delete_old_pods(is_forced=False)
+
+    async def _is_source_silent(self) -> bool:
+        try:
+            return is_silent(await self._api.get(NODES, "", self._plan.source))
+        except NotFound:
+            return True
 
     async def _cut_off(self) -> float:
         """Return the age of the copies after the last write that a client can have seen."""
@@ -148,10 +161,8 @@ class FailoverAttempt:
 
     async def _find_open_fence(self) -> str:
         plan = self._plan
-        with suppress(NotFound):
-            node = await self._api.get(NODES, "", plan.source)
-            if plan.max_loss_s is not None and not is_silent(node):
-                raise Conflict(f"the node {plan.source} has returned in time, so nothing was lost")
+        if plan.max_loss_s is not None and not await self._is_source_silent():
+            raise Conflict(f"the node {plan.source} has returned in time, so nothing was lost")
         store = self._service.records.store
         return max([await cut_off_volume(store, volume.source) for volume in plan.volumes])
 

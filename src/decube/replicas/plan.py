@@ -3,6 +3,7 @@
     no copy -> Copying -> Current <-> Stale
     its node is silent                    -> failover, or Waiting for a person
     its node is cordoned, and has no pod  -> switchover
+    a taint keeps its pods from its node  -> switchover
     its node shuts down                   -> switchover
     the node of its copy stays away       -> a new copy elsewhere
 
@@ -18,6 +19,13 @@ from decube.kube.local_volumes import VolumeDirectoryState, volume_directory_sta
 from decube.kube.metadata import controller_of
 from decube.kube.nodes import is_shutting_down, ready_condition_status
 from decube.kube.replicated_volumes import CopyStatus
+from decube.kube.taints import (
+    TAINT_NOT_READY,
+    TAINT_UNREACHABLE,
+    TAINT_UNSCHEDULABLE,
+    taints_of,
+    untolerated_blocking_taints,
+)
 from decube.replicas.types import describe_seconds
 
 if TYPE_CHECKING:
@@ -31,6 +39,8 @@ STALE_S: Final = 30.0
 AWAY_S_MAX: Final = 180.0
 """A copy outlasts the reboot of its node."""
 _JUST_COPIED_S: Final = 10.0
+_LAGGING_TAINTS: Final = (TAINT_NOT_READY, TAINT_UNREACHABLE, TAINT_UNSCHEDULABLE)
+"""They follow what `find_obstacle` reads, so a node that has just returned still has them."""
 
 Switch = Literal["", "failover", "switchover"]
 
@@ -78,8 +88,11 @@ def needs_other_node(group: Group, nodes: Mapping[str, Node], away_s: float) -> 
         return False  # The copy may be all that is left.
     if group.copy_node not in nodes:
         return True
-    is_urgent = _is_cordoned(nodes[group.node]) and not _has_pods_on_its_node(group)
-    return bool(find_obstacle(nodes[group.copy_node])) and (is_urgent or away_s >= AWAY_S_MAX)
+    node, copy_node = nodes[group.node], nodes[group.copy_node]
+    is_away = bool(find_obstacle(copy_node))
+    if _is_stranded(group, node):
+        return is_away or _repels_pods(group, copy_node)
+    return is_away and (_is_drained(group, node) or away_s >= AWAY_S_MAX)
 
 
 def plan_switch(
@@ -92,10 +105,11 @@ def plan_switch(
         # An agent that still sends its changes is only slow with its heartbeats.
         is_alive = progress.age_s is not None and progress.age_s < min(silent_s, _JUST_COPIED_S)
         return "" if is_alive else "failover"
+    if is_shutting_down(node) and all(map(controller_of, group.pods)):
+        return "switchover"  # Also after a failed round: the node waits only for seconds.
     is_current = progress.age_s is not None and not progress.error
-    is_drained = _is_cordoned(node) and not _has_pods_on_its_node(group)
-    is_leaving = is_drained or (is_shutting_down(node) and all(map(controller_of, group.pods)))
-    return "switchover" if is_leaving and is_current else ""
+    is_helped = _is_stranded(group, node) and not _repels_pods(group, nodes[group.copy_node])
+    return "switchover" if is_current and (is_helped or _is_drained(group, node)) else ""
 
 
 def describe_copying(  # noqa: PLR0911 - one for each state
@@ -134,8 +148,19 @@ def describe_waiting(group: Group, nodes: Mapping[str, Node], failure: str) -> C
     return CopyStatus("Waiting", node, f"its node {group.node} is silent, and {reason}")
 
 
-def _is_cordoned(node: Node) -> bool:
-    return bool(node.get("spec", {}).get("unschedulable"))
+def _is_drained(group: Group, node: Node) -> bool:
+    return bool(node.get("spec", {}).get("unschedulable")) and not _has_pods_on_its_node(group)
+
+
+def _is_stranded(group: Group, node: Node) -> bool:
+    """Return whether its pods wait for its node, as for five minutes after an eviction."""
+    return _repels_pods(group, node) and not _has_pods_on_its_node(group)
+
+
+def _repels_pods(group: Group, node: Node) -> bool:
+    taints = [taint for taint in taints_of(node) if taint["key"] not in _LAGGING_TAINTS]
+    tolerations = (pod["spec"].get("tolerations", ()) for pod in group.pods)
+    return any(untolerated_blocking_taints(taints, tolerated) for tolerated in tolerations)
 
 
 def _has_pods_on_its_node(group: Group) -> bool:

@@ -93,6 +93,7 @@ class GroupReconciler:
         self._since_s: dict[tuple[str, str], float] = {}
         self._switch_at_s = self._search_at_s = 0.0
         self._failure = self._search_failure = ""
+        self._lacks_a_node = False
 
     def note_end_of_switch(self, error: str) -> None:
         """Learn why a failover or a switchover has failed, or "" if it has not."""
@@ -106,6 +107,7 @@ class GroupReconciler:
         silent_s = self._duration_s("silent", group.node if is_silent else "")
         is_away = bool(plan.find_obstacle(nodes.get(group.copy_node)))
         away_s = self._duration_s("away", group.copy_node if is_away else "")
+        self._resume_rounds(group, lacks_a_node=is_silent or is_away)
         status: CopyStatus | None
         if not group.node:
             status = CopyStatus("Missing", message=_SPLIT)
@@ -117,6 +119,12 @@ class GroupReconciler:
             status = await self._keep_copying(group, nodes, away_s)
         for member in group.members if status else ():
             await report(self._api, member.claim, status)
+
+    def _resume_rounds(self, group: Group, *, lacks_a_node: bool) -> None:
+        """Spare a node that has returned the backoff. The drain of the next one needs a round."""
+        has_returned, self._lacks_a_node = self._lacks_a_node and not lacks_a_node, lacks_a_node
+        if has_returned and (pairing := group.pairing()) in self._sessions.running:
+            self._sessions.running[pairing].retry_now()
 
     def _duration_s(self, state: str, node: str) -> float:
         """Return for how long a node has been in a state. "" ends that state."""

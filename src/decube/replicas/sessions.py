@@ -54,7 +54,7 @@ class Session:
         self._copied: tuple[float, datetime] | None = None
         self._error, self._retry_s = "", _RETRY_S_MIN
         self._may_pause_at_s = 0.0
-        self._finishing = asyncio.Event()
+        self._finishing, self._may_retry = asyncio.Event(), asyncio.Event()
         self.is_sealed = False
         """Whether the copies reject rounds, because a failover has got that far."""
         self._task = asyncio.create_task(self._run(), name="replica-session")
@@ -72,9 +72,15 @@ class Session:
         copied_s, copied_at = self._copied
         return Progress(now_s - self._began_s, now_s - copied_s, copied_at, self._error)
 
+    def retry_now(self) -> None:
+        """End the pause after a failure, since its cause may be gone."""
+        self._retry_s = _RETRY_S_MIN
+        self._may_retry.set()
+
     async def finish(self) -> None:
         """End with a round that begins after this call. Raises `DecubeError`."""
         self._finishing.set()
+        self.retry_now()
         await self._task
         if self._error:
             raise Unavailable(f"cannot copy the last changes: {self._error}")
@@ -95,7 +101,8 @@ class Session:
                 self._error = f"an internal error: {error!r}"
             if is_last:
                 return None
-            await wait_at_most(self._finishing.wait(), self._retry_s)
+            await wait_at_most(self._may_retry.wait(), self._retry_s)
+            self._may_retry.clear()
             self._retry_s = min(2 * self._retry_s, _RETRY_S_MAX)
 
     async def _connect(self) -> None:

@@ -22,6 +22,7 @@ from decube.kube.local_volumes import (
 )
 from decube.kube.nodes import SHUTTING_DOWN
 from decube.kube.replicated_volumes import COPY_NODE, MAX_LOSS, REPLICATED, STATUS, CopyStatus
+from decube.kube.taints import TAINT_DISK_PRESSURE, TAINT_UNREACHABLE
 from decube.replicas import plan
 from decube.replicas.failover import require_promotable
 from decube.replicas.groups import Group, copies_by_claim_uid, find_groups
@@ -86,6 +87,9 @@ class Shop:
     def cordon(self, name: str) -> None:
         self.nodes[name]["spec"] = {"unschedulable": True}
 
+    def taint(self, name: str, key: str) -> None:
+        self.nodes[name]["spec"] = {"taints": [{"key": key, "effect": "NoSchedule"}]}
+
     def switch(self, progress: Progress = FRESH, silent_s: float = 0) -> str:
         return plan.plan_switch(self.group, self.nodes, progress, silent_s)
 
@@ -138,12 +142,43 @@ def test_a_cordoned_node_switches_over_once_its_pods_have_left(shop: Shop) -> No
     assert (shop.switch(), shop.switch(Progress())) == ("switchover", "")
 
 
+def test_pods_that_a_full_disk_has_evicted_switch_over(shop: Shop) -> None:
+    """They waited for the end of the node's pressure, five minutes after the disk had space."""
+    shop.taint("a", TAINT_DISK_PRESSURE)
+    assert shop.switch() == ""
+    shop.pods = [pod("", "data", "wal")]
+    assert (shop.switch(), shop.switch(Progress())) == ("switchover", "")
+    shop.pods = [pod("", "data", "wal", tolerations=[{"operator": "Exists"}])]
+    assert shop.switch() == ""
+
+
+def test_the_taint_of_a_node_that_has_just_returned_switches_nothing(shop: Shop) -> None:
+    shop.taint("a", TAINT_UNREACHABLE)
+    shop.pods = [pod("", "data", "wal")]
+    assert shop.switch() == ""
+
+
+def test_evicted_pods_get_a_copy_on_a_node_that_takes_them(shop: Shop) -> None:
+    shop.taint("b", TAINT_DISK_PRESSURE)
+    assert not plan.needs_other_node(shop.group, shop.nodes, 0)
+    shop.taint("a", TAINT_DISK_PRESSURE)
+    shop.pods = [pod("", "data", "wal")]
+    assert shop.switch() == ""
+    assert plan.needs_other_node(shop.group, shop.nodes, 0)
+
+
 def test_a_shutdown_switches_over_at_once(shop: Shop) -> None:
     ready = shop.nodes["a"]["status"]["conditions"][0]
     ready |= {"status": "False", "message": "the runtime does not respond"}
     assert shop.switch() == ""
     ready["message"] = SHUTTING_DOWN
     assert shop.switch() == "switchover"
+
+
+def test_a_shutdown_switches_over_after_a_failed_round(shop: Shop) -> None:
+    """A round can fail because the pods are stopping. The machine then took their last writes."""
+    shop.nodes["a"]["status"]["conditions"][0] |= {"status": "False", "message": SHUTTING_DOWN}
+    assert shop.switch(Progress(100, 3, error="pod db has no cgroup to freeze")) == "switchover"
 
 
 def test_a_copy_outlasts_a_reboot_but_not_a_long_absence_or_a_drain(shop: Shop) -> None:
@@ -200,6 +235,13 @@ def test_turning_it_off_erases_the_copy_before_the_fence_goes(shop: Shop) -> Non
     del shop.volumes["pvc-data-b"]
     assert shop.unwanted() == [PatchVolume]
     del shop.volumes["data"]["metadata"]["annotations"][COPY_NODE]
+    assert shop.unwanted() == []
+
+
+def test_a_claim_that_names_a_foreign_volume_does_not_lift_its_fence(shop: Shop) -> None:
+    """Any team could end the protection of another one's volume."""
+    metadata = {"name": "thief", "namespace": "other", "uid": "thief"}
+    shop.claims["thief"] = {"metadata": metadata, "spec": {"volumeName": "data"}}
     assert shop.unwanted() == []
 
 
