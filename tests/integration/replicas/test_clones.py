@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import shutil
+from collections import deque
 from contextlib import closing
 from random import Random  # noqa: TID251 - with a seed
 from typing import TYPE_CHECKING
@@ -57,3 +59,17 @@ def test_the_copy_has_a_file_as_it_was_in_the_pause(tmp_path: Path) -> None:
             assert (copy / "table").read_bytes() == in_pause
             steps.append(len(changes))
     assert max(steps[1:]) < steps[0] / 10
+
+
+def test_a_clone_takes_no_space_that_a_pod_needs_to_rewrite_its_file(tmp_path: Path) -> None:
+    """The clone stayed until the next round, and the pod's write failed far below its limit."""
+    with (
+        small_disk(tmp_path / "volume", 400 << 20, "xfs") as volume,
+        closing(ChangeFinder(new_key(), CopyManifest())) as finder,
+    ):
+        content = b"x" * (shutil.disk_usage(volume).free * 6 // 10)
+        (file := volume / "dump").write_bytes(content)
+        top = os.open(volume, OPEN_DIRECTORY)
+        deque(finder.changes(top, NOTHING_SETTLED), maxlen=0)
+        os.close(top)
+        assert file.write_bytes(content) == len(content)

@@ -25,11 +25,14 @@ _CLONES_MAX: Final = 200
 """Each is an open file."""
 _FREE_SHARE_MIN: Final = 0.1
 """While a file has a clone, even overwriting it takes space."""
+_BYTES_PER_ROUND_MAX: Final = 4 << 30
+"""No pod writes more between two rounds."""
 
 
 class _Kept(NamedTuple):
     clone: int
     digests: bytes
+    size_bytes: int
 
 
 class Clones:
@@ -63,10 +66,16 @@ class Clones:
         return None
 
     def keep(self, path: TreePath, clone: int, digests: bytes) -> None:
-        """Keep a clone that was read, instead of the previous one."""
+        """Keep a clone that was read, instead of the previous one, if the volume has room for it.
+
+        Pods must be able to rewrite all files that have a clone, beside their other writes.
+        """
         self._drop(path)
         self._pending.remove(clone)
-        self._kept[path] = _Kept(clone, digests)
+        self._kept[path] = _Kept(clone, digests, os.fstat(clone).st_size)
+        disk, kept_bytes = os.fstatvfs(clone), sum(kept.size_bytes for kept in self._kept.values())
+        if disk.f_bavail * disk.f_frsize < min(2 * kept_bytes, _BYTES_PER_ROUND_MAX):
+            self._drop(path)
 
     def begin_pass(self, top: int, exists: Callable[[TreePath], bool]) -> None:
         """Free the space of deleted files, and that of all clones if little is left."""

@@ -29,7 +29,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.files import replace_file_durably, sync_directory
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from decube.replicas.protocol import CopiedVolume
 
@@ -91,8 +91,14 @@ def common_record(root: Path, volumes: Sequence[CopiedVolume]) -> CopyRecord | N
 class CopyJournal:
     """The copies of one group, with their top directories. It needs them for itself."""
 
-    def __init__(self, root: Path, tops: Mapping[CopiedVolume, Path]) -> None:
-        self._root, self._tops = root, dict(tops)
+    def __init__(
+        self,
+        root: Path,
+        tops: Mapping[CopiedVolume, Path],
+        enlarge: Callable[[CopiedVolume], bool] = lambda _: False,
+    ) -> None:
+        """`enlarge` is called for a copy that is full, and returns whether it has gained space."""
+        self._root, self._tops, self._enlarge = root, dict(tops), enlarge
         self._complete: set[CopiedVolume] = set()
         self._pass = ExitStack()
         self._outputs: dict[CopiedVolume, BinaryIO | _Replayer] = {}
@@ -118,7 +124,12 @@ class CopyJournal:
         if (output := self._outputs.get(volume)) is None:
             output = self._outputs[volume] = self._open_output(volume, round_id)
         if isinstance(output, _Replayer):
-            output.apply(_decode(data))
+            try:
+                output.apply(_decode(data))
+            except OSError as error:
+                if error.errno == errno.ENOSPC:
+                    self._enlarge(volume)  # for the next session
+                raise
         else:
             self.pending_bytes += output.write(len(data).to_bytes(4) + data)
 
@@ -182,6 +193,9 @@ class CopyJournal:
                     replayer.apply(_decode(file.read(length)))
                 replayer.end_pass()
         except OSError as error:
+            if error.errno == errno.ENOSPC and self._enlarge(volume):
+                self._replay_pass(volume, path)
+                return
             if error.errno not in (errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENOMEM):
                 (path.parent / _RECORD).unlink()  # It would fail again, so the copy starts anew.
                 sync_directory(path.parent)

@@ -19,16 +19,19 @@ from decube.agent.replicas.journal import CopyJournal, NodeTime, common_record, 
 from decube.kit.disk_reserve import Space, SpaceClaim
 from decube.kit.errors import Conflict, Invalid
 from decube.kube.kinds import PERSISTENT_VOLUMES
-from decube.kube.metadata import annotations_of
+from decube.kube.metadata import annotations_of, name_of
 from decube.kube.replicated_volumes import COPY_ID, is_copy
+from decube.kube.volume_kinds import limit_bytes_of
 from decube.replicas.protocol import SEALED, Age, Chunk, Describe, Done, Held, Mark, PassEnd
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
+    from decube.agent.disk_images.store import DiskImageStore
     from decube.agent.replicas.context import ReplicaContext
     from decube.agent.replicas.worker_thread import WorkerThread
+    from decube.kube.api import PersistentVolume
     from decube.replicas.protocol import CopiedVolume, ReplicaChannel
 
 _CHUNK_BYTES: Final = 256 << 10
@@ -42,6 +45,20 @@ def find_age(journals: Path, volumes: Sequence[CopiedVolume]) -> Age:
     return Age(record.instant.age_s(NodeTime.now()), record.is_sealed) if record else Age(None)
 
 
+def enlarge_full_copy(images: DiskImageStore, copy: PersistentVolume) -> bool:
+    """Give a sized copy twice its limit, and return whether it has grown. Raises `OSError`.
+
+    It can need more than its volume: a moved file may arrive before its old name goes, and holes
+    and shared blocks are written out. A committed round that did not fit would leave it unusable.
+    """
+    name, limit_bytes = name_of(copy), limit_bytes_of(copy)
+    if limit_bytes is None or not images.is_image(name):
+        return False
+    before = os.statvfs(images.mount_point(name))
+    images.grow(name, 2 * limit_bytes)
+    return os.statvfs(images.mount_point(name)).f_blocks > before.f_blocks
+
+
 class CopyHolder:
     """One task of the target. Its methods raise `DecubeError` and `OSError`."""
 
@@ -52,14 +69,14 @@ class CopyHolder:
 
     async def seal(self) -> Age:
         """Make the copies ready for pods, and keep later rounds away from them."""
-        journal = CopyJournal(self._node.journals, self._tops())
+        journal = self._open_journal()
         await self._thread.run(journal.recover)
         await self._thread.run(journal.seal)
         return await self._thread.run(find_age, self._node.journals, self._volumes)
 
     async def demote(self) -> None:
         """Let the volumes count as copies of this moment, before any round has reached them."""
-        journal = CopyJournal(self._node.journals, self._tops())
+        journal = self._open_journal()
         await self._thread.run(journal.recover)
         await self._thread.run(journal.commit, self._volumes[0].copy_id, NodeTime.now())
 
@@ -67,7 +84,7 @@ class CopyHolder:
         """Apply the rounds that the leader sends, until cancelled."""
         for volume in self._volumes:
             await self._prepare(volume)
-        with closing(CopyJournal(self._node.journals, self._tops())) as journal:
+        with closing(self._open_journal()) as journal:
             await self._thread.run(journal.recover)
             record = common_record(self._node.journals, self._volumes)
             await channel.send(Held(record.round if record else ""))
@@ -77,6 +94,14 @@ class CopyHolder:
             while True:
                 await self._receive_pass(channel, journal, channel.require(message, Mark).round)
                 message = await channel.receive()
+
+    def _open_journal(self) -> CopyJournal:
+        def enlarge(volume: CopiedVolume) -> bool:
+            copy = local.watched_volumes.get(("", volume.copy))
+            return copy is not None and enlarge_full_copy(local.storage.images, copy)
+
+        local = self._node.local
+        return CopyJournal(self._node.journals, self._tops(), enlarge)
 
     def _tops(self) -> dict[CopiedVolume, Path]:
         directory_of = self._node.local.existing_volume_directory
