@@ -46,6 +46,9 @@ LimitNOFILE=65536
 OOMScoreAdjust=-999
 # Its standby serves DNS to the pods until the next agent runs.
 KillMode=process
+# While fenced pods depend on it, it asks for a watchdog.
+NotifyAccess=main
+WatchdogSignal=SIGKILL
 """
 _EXECUTOR_SETTINGS: Final = """\
 # The supervisor and its jobs outlive a restart, and a job that is killed for its memory.

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.agent.fencing.holds import NO_RESPONSE, FenceState
 from decube.agent.fencing.partner_socket import PartnerSocket, Renewal, decode_renewal
+from decube.agent.fencing.watchdog import FenceWatchdog
 from decube.agent.node_state.hedged_client import HedgedClient
 from decube.agent.node_state.problems import NETWORK_DEGRADED, NodeProblemType
 from decube.kit.errors import Unavailable
@@ -38,7 +39,7 @@ class FenceRenewer:
     def __init__(self, needs: FenceNeeds, is_partner: Callable[[], bool]) -> None:
         self.state = FenceState(needs.node, partial(secrets.token_hex, 8))
         self._needs, self._is_partner, self._clock = needs, is_partner, needs.clock
-        self._socket = PartnerSocket(self._receive)
+        self._socket, self._watchdog = PartnerSocket(self._receive), FenceWatchdog()
         self._has_news, self._has_response = asyncio.Event(), asyncio.Event()
 
     def send_soon(self) -> None:
@@ -58,7 +59,7 @@ class FenceRenewer:
             FenceResponse,
             lambda: sorted(servers.addresses.all()),
         )
-        with closing(client), closing(self._socket):
+        with closing(client), closing(self._socket), closing(self._watchdog):
             await run_all(self._ask_servers(client), self._ask_partners())
 
     async def _ask_servers(self, client: HedgedClient[FenceResponse]) -> None:
@@ -100,7 +101,9 @@ class FenceRenewer:
                     self._socket.send(ip, Renewal(hold.term, now_s))
             if state.is_idle:
                 self._socket.close()
+                self._watchdog.close()
             else:
+                self._watchdog.ping()
                 for ip in needs.addresses.own_addresses:
                     with suppress(OSError):  # The holders report a partner that is silent.
                         self._socket.listen(ip)
