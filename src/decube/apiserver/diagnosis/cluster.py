@@ -18,6 +18,7 @@ from decube.kube.metadata import annotations_of, labels_of, name_of, namespace_o
 from decube.kube.node_affinity import RequiredNodeAffinityMatcher
 from decube.kube.nodes import DISK_PRESSURE, is_node_unreachable
 from decube.kube.pods import pvc_name_of_pod_volume
+from decube.kube.replicated_volumes import copy_status
 from decube.kube.resource_lists import parse_resources, pod_requests, resource_list_to_integers
 from decube.kube.taints import taints_of, untolerated_blocking_taints
 from decube.kube.volumes import SELECTED_NODE, storage_class_of
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from decube.kube.api import Node, PersistentVolumeClaim, Pod
 
 _RECOVERS: Final = "brings back the last backup on another node"
+_FAILS_OVER: Final = "fails over to its copy by itself"
 FULL_DISK_STEP: Final = (
     "delete files of the volume, enlarge the disk, or use `decube volumes move`; see "
     "`decube manual nodes#when-a-volume-fills-the-disk`"
@@ -44,7 +46,9 @@ def diagnose_node(view: UserScopedLister, node: Node) -> Finding | None:
     since, detail = ready.get("lastTransitionTime") or "", ready.get("message", "")
     if ready.get("status") == "Unknown":
         step = f"check that the machine and its agent run, and {step}"
-        if view.has_local_volumes_in_use(subject.name):
+        if view.has_local_volumes_in_use(subject.name, is_replicated=True):
+            step += f"; a replicated volume {_FAILS_OVER}, or with `decube volumes promote`"
+        if view.has_local_volumes_in_use(subject.name, is_replicated=False):
             step += f"; if it is lost, `decube volumes recover --from {subject.name}` {_RECOVERS}"
         message = f"has stopped reporting: {detail}" if is_lost(node) else "has stopped reporting"
         return Finding(subject, "NodeLost", message, step, since=since)
@@ -120,7 +124,10 @@ def diagnose_pvc(view: UserScopedLister, claim: PersistentVolumeClaim) -> Findin
         node = _node_of_local_volume(view, claim)
         if not node or view.get(NODES, "", node) is not None:
             return None
-        step = f"`decube volumes recover {subject.name} -n {subject.namespace}` {_RECOVERS}"
+        arguments = f"{subject.name} -n {subject.namespace}"
+        step = f"`decube volumes recover {arguments}` {_RECOVERS}"
+        if (status := copy_status(claim)) and status.node:
+            step = f"it {_FAILS_OVER}, or with `decube volumes promote {arguments}`"
         return Finding(subject, "VolumeNodeGone", f"is on the node {node}, which is gone", step)
     if phase == "Lost":
         return Finding(subject, "ClaimLost", "has lost its volume", "restore the PersistentVolume")

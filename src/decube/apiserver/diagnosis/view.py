@@ -21,6 +21,7 @@ from decube.kube.kinds import EVENTS, PERSISTENT_VOLUMES, PODS
 from decube.kube.local_volumes import NODE_LABEL
 from decube.kube.metadata import AnyObject, labels_of, metadata_of, namespace_of, uid_of
 from decube.kube.pods import TERMINAL_PHASES, has_no_containers, is_active
+from decube.kube.replicated_volumes import COPY_NODE
 from decube.kube.teams.fallback import effective_policies
 from decube.model.reserved_addresses import ReservedAddressSet
 from decube.model.selector import read_selector
@@ -292,13 +293,15 @@ class UserScopedLister:
         """Return a finding on why an object is not in the cache: it is corrupt or nonexistent."""
         return self.diagnose_unreadable_object(subject) or missing_object_finding(subject, hint)
 
-    def has_local_volumes_in_use(self, node: str) -> bool:
-        """Return whether a node has a bound local volume; False if the user may not know."""
+    def has_local_volumes_in_use(self, node: str, *, is_replicated: bool) -> bool:
+        """Return whether a node has such a bound local volume; False if the user may not know."""
         if not self.may_read(PERSISTENT_VOLUMES, "", ""):
             return False
         entries = self._cache_of(PERSISTENT_VOLUMES).entries()
         label = f'"{NODE_LABEL}":"{node}"'.encode()
-        return any(label in e.row.value and b'"phase":"Bound"' in e.row.value for e in entries)
+        rows = (entry.row.value for entry in entries if label in entry.row.value)
+        mark = f'"{COPY_NODE}":'.encode()
+        return any(b'"phase":"Bound"' in row and (mark in row) == is_replicated for row in rows)
 
     def list_owned_objects[AnyObjectT: AnyObject](
         self, kind: ResourceKind[AnyObjectT], owner: AnyObject

@@ -26,6 +26,7 @@ from decube.kube.local_volumes import (
 )
 from decube.kube.metadata import key_of
 from decube.kube.nodes import pressure_conditions
+from decube.kube.replicated_volumes import COPY_NODE, REPLICATED, STATUS
 
 CRASH = "container main exits with code 1"
 NEW = {"creationTimestamp": JUST_NOW}
@@ -425,3 +426,30 @@ async def test_a_pod_whose_driver_is_gone_says_why_it_is_not_deleted() -> None:
     deleted["metadata"] |= DELETED
     event = warning((kind, deleted), "FailedReleaseDevices", "the DRA driver a is not registered")
     await check([(kind, deleted), event], "driver a is not registered", "repair its DRA driver")
+
+
+@pytest.mark.parametrize("is_node_gone", [False, True])
+async def test_a_replicated_volume_is_not_recovered_from_a_backup(*, is_node_gone: bool) -> None:
+    """The advice for it was `volumes recover`, which loses far more than its copy."""
+    metadata = new_local_volume_metadata("one", "data", VolumeDirectoryState.PRESENT)
+    metadata["annotations"][COPY_NODE] = "two"
+    bound, modes = (
+        {"phase": "Bound"},
+        {"accessModes": ["ReadWriteOnce"], "volumeMode": "Filesystem"},
+    )
+    spec = {**local_volume_path_and_affinity("one", "data"), **modes}
+    spec |= {"capacity": {"storage": "1Gi"}, "persistentVolumeReclaimPolicy": "Delete"}
+    volume = stored(kinds.PERSISTENT_VOLUMES, "data", metadata=metadata, spec=spec, status=bound)
+    wishes = {"annotations": {REPLICATED: "true", STATUS: '{"state": "Waiting", "node": "two"}'}}
+    claim = stored(
+        kinds.PERSISTENT_VOLUME_CLAIMS,
+        "data",
+        metadata=wishes,
+        spec={"volumeName": "data", "resources": {"requests": {"storage": "1Gi"}}, **modes},
+        status=bound,
+    )
+    kind, subject = first = claim if is_node_gone else node(condition("Ready", "Unknown"))
+    async with evaluator_of([first, volume]) as evaluator:
+        diagnosis = await evaluator.diagnose(kind, *key_of(subject), lambda *_: True)
+    assert "decube volumes promote" in diagnosis.next_step
+    assert "decube volumes recover" not in diagnosis.next_step
