@@ -154,6 +154,17 @@ def test_a_singleton_outlives_the_server_and_a_restart_of_its_agent(tmp_path: Pa
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
+def test_a_drain_hands_a_singleton_over(tmp_path: Path) -> None:
+    with scheduler_on(tmp_path, ("one", "two")) as scheduler:
+        cluster, first = scheduler.cluster, scheduler.start()
+        node = scheduler.agent_of(first).directory.name
+        logged_in(cluster, "cluster-admin").succeed("drain", node, "--yes")
+        assert scheduler.history.wait_for_next(besides=first.writer).address != first.address
+        assert "Fenced" not in cluster.kubectl("get", "events")
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_the_singleton_of_a_compose_file_leaves_a_lost_node(tmp_path: Path) -> None:
     with scheduler_on(tmp_path, ("one", "two", "three")) as scheduler:
         history, cli, file = scheduler.history, scheduler.cli, tmp_path / "compose.yaml"

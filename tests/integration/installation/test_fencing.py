@@ -55,14 +55,15 @@ def test_no_two_writers_acknowledge_at_once(
     with running_writer(tmp_path, release, protection) as writer:
         history, machines = writer.history, writer.wait_until_recovered()
         losses = LossChecker(writer)
-        for fault in plan_faults(SEED, tries(quick=4, slow=30)):
+        for number, fault in enumerate(plan_faults(SEED, tries(quick=4, slow=30)), 1):
+            print(f"{time.strftime('%X')} {number}. {fault} at {machines[fault.machine].name}")  # noqa: T201
             writers, began_s = history.writers(), time.monotonic()
             with injected(fault, machines):
                 time.sleep(fault.duration_s)  # noqa: TID251 - the length of the fault
             machines = writer.wait_until_recovered()
             successors = len(history.writers()) - len(writers)
             gap_s = history.longest_gap_s(began_s)
-            print(f"{fault}: {successors} successors, silent for {gap_s:.1f} s")  # noqa: T201
+            print(f"  {successors} successors, silent for {gap_s:.1f} s")  # noqa: T201
             history.assert_one_writer_at_a_time()
             if fault.kind == "outage of the servers":
                 assert not successors

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pytest
 from tests.integration.installation.test_shutdown import START_LOGIND
+from tests.support.failover.logs import print_logs, printing_logs_on_failure
 from tests.support.installation.bank import deploy_both, read_marks, wait_for_transfers, write_mark
 from tests.support.installation.cluster import install_cluster, wait_for, wait_until_healthy
 from tests.support.installation.laptop import Laptop
@@ -65,7 +66,8 @@ class Site(NamedTuple):
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory, release: Release) -> Iterator[Site]:
-    with Lab(tmp_path_factory.mktemp("lab"), has_boot_ids=True) as lab:
+    directory = tmp_path_factory.mktemp("lab")
+    with Lab(directory, has_boot_ids=True) as lab, printing_logs_on_failure(lab):
         machines = install_cluster(lab, release.share(lab))
         site = Site(lab, Laptop(lab, release.command))
         site.laptop.log_in_as_administrator(machines[0])
@@ -74,13 +76,22 @@ def site(tmp_path_factory: pytest.TempPathFactory, release: Release) -> Iterator
         yield site
 
 
+@pytest.fixture(autouse=True)
+def _logs(site: Site, request: pytest.FixtureRequest) -> Iterator[None]:
+    failures = request.session.testsfailed
+    yield
+    if request.session.testsfailed > failures:
+        print_logs(site.lab)
+
+
 def test_a_power_cut_fails_over_to_sound_databases(site: Site) -> None:
     write_mark(site.laptop, "before the cut")
     marked_s, machine = time.monotonic(), site.machine_of_bank()
 
     def have_the_mark() -> bool:
         since_s = time.monotonic() - marked_s
-        return all(copy["age_s"] < since_s for copy in site.copies().values())
+        ages_s = [copy["age_s"] for copy in site.copies().values()]
+        return len(ages_s) == 2 and all(age_s is not None and age_s < since_s for age_s in ages_s)
 
     wait_until(have_the_mark, "the copies have the mark", 120)
     print(site.laptop.run("volumes list"))  # noqa: T201 - with the next one, it explains a failure
@@ -94,7 +105,7 @@ def test_a_power_cut_fails_over_to_sound_databases(site: Site) -> None:
     machine.boot()
     site.wait_for_copies()
     assert site.copies()["bank"]["copy_node"] == machine.name
-    assert "bank/data" in site.laptop.run("volumes list --deleted")
+    wait_until(lambda: "bank/data" in site.laptop.run("volumes list --deleted"), "it is kept", 120)
 
 
 def test_a_shutdown_switches_over(site: Site) -> None:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 
 from tests.support.failover.faults import lab_of_three
 from tests.support.failover.history import History, collecting
+from tests.support.failover.logs import printing_logs_on_failure
 from tests.support.installation.bank import push_directory
 from tests.support.installation.cluster import install_cluster, wait_for, wait_until_healthy
 from tests.support.installation.laptop import Laptop
@@ -145,6 +146,7 @@ def running_writer(directory: Path, release: Release, protection: Protection) ->
         lab_of_three(directory) as lab,
         lab.switch.entered(),
         collecting(history, lab.switch.address) as port,
+        printing_logs_on_failure(lab),
     ):
         writer = Writer(lab, release, history, protection)
         writer.deploy(port)
