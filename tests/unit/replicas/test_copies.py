@@ -36,12 +36,12 @@ class Crash(BaseException):
 
 
 class Pair:
-    """Two volumes and their copies."""
+    """Two volumes in a directory, and their copies on a disk."""
 
-    def __init__(self, directory: Path, stack: ExitStack) -> None:
-        self._stack, self._rounds, self.root = stack, count(), directory / "replicas"
+    def __init__(self, directory: Path, disk: Path, stack: ExitStack) -> None:
+        self._stack, self._rounds, self.root = stack, count(), disk / "replicas"
         self.sources = [directory / volume.source for volume in VOLUMES]
-        self.copies = [directory / volume.copy for volume in VOLUMES]
+        self.copies = [disk / volume.copy for volume in VOLUMES]
         for path in (*self.sources, *self.copies):
             path.mkdir()
         self.reconnect()
@@ -86,7 +86,7 @@ def pair(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Pair]:
     for module, name in ((os, "fsync"), (os, "fdatasync"), (tree_receiver.LIBC, "syncfs")):
         monkeypatch.setattr(module, name, lambda _: 0)
     with ExitStack() as stack:
-        yield Pair(tmp_path, stack)
+        yield Pair(tmp_path, tmp_path, stack)
 
 
 def crash_at_sync(number: int, monkeypatch: pytest.MonkeyPatch) -> None:
