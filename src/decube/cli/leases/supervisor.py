@@ -166,8 +166,12 @@ class LeaseRenewer:
         except DecubeError as error:
             report(f"cannot release the lease, which ends after its TTL: {error.message}")
 
+    def _seconds_until_renewal(self) -> float:
+        """Count from the last request, as the loss does, so a slow response delays nothing."""
+        return _seconds_until_deadline(self._renewed_s + self._ttl_s / _RENEWALS_PER_TTL)
+
     def _renew_until_released(self) -> None:
-        delay_s = self._ttl_s / _RENEWALS_PER_TTL
+        delay_s = self._seconds_until_renewal()
         while not self._released.wait(delay_s):
             sent_s = _CLOCK.monotonic_s()
             try:
@@ -182,7 +186,7 @@ class LeaseRenewer:
                 delay_s = max(0.1, self._ttl_s * _RETRY_SHARE)
             else:
                 self._renewed_s = sent_s
-                delay_s = self._ttl_s / _RENEWALS_PER_TTL
+                delay_s = self._seconds_until_renewal()
 
 
 class _ChildProcess:
