@@ -20,6 +20,7 @@ from tests.support.users import as_owner
 from tests.support.waiting import wait_until
 
 from decube.kit.durations import parse_duration
+from decube.kube.fencing.marks import CUT_OFF
 from decube.kube.replicated_volumes import MAX_LOSS
 
 if TYPE_CHECKING:
@@ -84,6 +85,30 @@ def test_a_lost_node_fails_over_and_rejoins_as_the_copy(db: ReplicatedWriter) ->
 def _is_data(path: Path, db: ReplicatedWriter) -> bool:
     volume = json.loads(db.kubectl("get", "pv", path.parent.name, "-o", "json"))
     return bool(volume["spec"]["claimRef"]["name"] == "data-db-0:copy")
+
+
+def test_the_next_leader_completes_a_failover(db: ReplicatedWriter) -> None:
+    (first, second), volume = nodes_of(db), db.files().name
+    db.annotate(f"{MAX_LOSS}=10m")
+    cut_power(db.agent(first))
+    wait_until(lambda: CUT_OFF in db.kubectl("get", "pv", volume, "-ojson"), "it has begun", 180)
+    db.cluster.kill()
+    db.cluster.restart()
+    db.wait_for_copies("Missing", 180, node=second, copy_node=first)
+    assert_one_instant(db)
+    assert [found["phase"] for found in db.operations()] == ["Succeeded"]
+    restore_power(db.agent(first))
+    db.wait_for_copies("Current", node=second, copy_node=first)
+
+
+def test_pods_that_a_taint_evicts_switch_over(db: ReplicatedWriter) -> None:
+    first, second = nodes_of(db)
+    db.cluster.kubectl("taint", "node", first, "repair=disk:NoExecute")
+    try:
+        db.wait_for_copies("Current", node=second, copy_node=first)
+    finally:
+        db.cluster.kubectl("taint", "node", first, "repair-")
+    db.assert_nothing_is_lost()
 
 
 def test_a_copy_that_is_too_old_waits_for_a_person(db: ReplicatedWriter) -> None:
