@@ -68,6 +68,7 @@ class Site(NamedTuple):
 def site(tmp_path_factory: pytest.TempPathFactory, release: Release) -> Iterator[Site]:
     directory = tmp_path_factory.mktemp("lab")
     with Lab(directory, has_boot_ids=True) as lab, printing_logs_on_failure(lab):
+        lab.cpu_weight = 4  # Starved servers would lose their leadership.
         machines = install_cluster(lab, release.share(lab))
         site = Site(lab, Laptop(lab, release.command))
         site.laptop.log_in_as_administrator(machines[0])

@@ -119,4 +119,6 @@ def lab_of_three(directory: Path) -> Iterator[Lab]:
             ending.callback(subprocess.run, ["umount", "--lazy", disk], check=True)
             _small_disks.add(disk.stat().st_dev)
             ending.callback(_small_disks.discard, disk.stat().st_dev)
-        yield ending.enter_context(Lab(directory, has_boot_ids=True))
+        lab = ending.enter_context(Lab(directory, has_boot_ids=True))
+        lab.cpu_weight = 4  # Starved servers would lose their leadership.
+        yield lab
