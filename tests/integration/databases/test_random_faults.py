@@ -18,6 +18,7 @@ import pytest
 from tests.support.effort import tries
 from tests.support.failover.faults import Fault, injected, lab_of_three, plan_faults
 from tests.support.failover.history import History, collecting
+from tests.support.failover.logs import print_logs
 from tests.support.installation.cluster import install_cluster, wait_for, wait_until_healthy
 from tests.support.installation.laptop import Laptop
 from tests.support.nodes.databases import MARKS, database_images
@@ -33,7 +34,6 @@ SEED: Final = int(os.environ.get("TEST_SEED", "1"))
 _IMPORT: Final = "for file in /media/images/*; do decube agent import $file; done"
 _STATE: Final = """
 decube apps status ledger -n ledger; decube why deployment/db -n ledger
-decube get nodes; decube get pods -A -o wide; decube get pvc -n ledger; decube get events -n ledger
 decube get clusters.postgresql.cnpg.io,failoverquorums.postgresql.cnpg.io -n ledger -o yaml
 decube apps logs ledger -n ledger --tail 60
 decube logs -n cnpg-system -l app.kubernetes.io/name=cloudnative-pg --prefix --tail 60
@@ -106,12 +106,10 @@ def explained(lab: Lab) -> Iterator[None]:
     try:
         yield
     except BaseException:
-        machines = [machine for machine in lab.machines if machine.is_on]
-        journal = "journalctl -u decube -u decube-agent -n 60 -o cat"
-        for machine, script in ((machines[0], _STATE), *((m, journal) for m in machines)):
-            with suppress(TimeoutExpired):
-                done = machine.attempt(f"set +e; {script}", timeout_s=120)
-                sys.stderr.write(f"--- {machine.name}\n{done.stdout}{done.stderr}")
+        print_logs(lab)
+        machine = next(machine for machine in lab.machines if machine.is_on)
+        with suppress(TimeoutExpired):
+            sys.stderr.write(machine.attempt(f"set +e; exec 2>&1; {_STATE}", timeout_s=120).stdout)
         raise
 
 
@@ -151,7 +149,6 @@ def ledger(release: Release, tmp_path_factory: pytest.TempPathFactory) -> Iterat
         lab.switch.entered(),
         collecting(history, lab.switch.address) as port,
     ):
-        lab.cpu_weight = 4  # Starved servers would lose their leadership.
         install(lab, release)
         with explained(lab):
             deploy(lab, release, port)
