@@ -61,5 +61,6 @@ async def test_init_says_whether_the_etcd_below_is_open(
         assert decube("access", "off", "--yes").returncode == 0
         etcdctl(address, "auth", "enable")
         begun = decube("access", "init", "--yes", "-o", "json")
+        assert begun.returncode == 0, begun.stderr
         assert json.loads(begun.stdout)["is_on"]
         assert "cannot protect an external etcd" in begun.stderr
