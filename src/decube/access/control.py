@@ -332,19 +332,25 @@ class AccessControl:
             raise Unavailable("access control cannot start yet: the log of this server says why")
         if self._watcher.is_paused:
             raise Unavailable(_RESTORING)
-        needs_sync = self.is_standby() or not self._initial_sync_ended.is_set()
+        needs_sync = self._may_be_behind() or not self._initial_sync_ended.is_set()
         if needs_sync and (credentials.authorization or credentials.certificate):
             return self._sync_and_authenticate(self.authenticator, credentials)
         return self.authenticator.authenticate(credentials)
 
     async def require_serving(self) -> None:
-        """Wait for the roles after a start or on a standby. Raises `Unavailable` in a restore."""
+        """Wait for roles that are missing or can be old. Raises `Unavailable` in a restore."""
         if not self._initial_sync_ended.is_set():
             await self.wait_for_initial_sync()
-        if self.is_standby() and self.authorizer is not None:
+        if self._may_be_behind() and self.authorizer is not None:
             await self.authorizer.compare()
         if self._watcher.is_paused:
             raise Unavailable(_RESTORING)
+
+    def _may_be_behind(self) -> bool:
+        """Return whether a request has to compare the tokens and roles with the store first."""
+        if self.authenticator is None or self.authorizer is None:
+            return False
+        return self.is_standby() or self.authenticator.is_behind or self.authorizer.is_behind
 
     async def _sync_and_authenticate(
         self, authenticator: Authenticator, credentials: RequestCredentials
@@ -426,7 +432,7 @@ class AlwaysOnGuard:
         await self._access.wait_until_ready()
 
     async def wait_for_written_policies(self) -> None:
-        """Wait, for at most a second, until the stored roles and bindings decide requests."""
+        """Wait, for a limited time, until the stored roles and bindings decide requests."""
         if (authorizer := self._access.authorizer) is not None:
             await authorizer.compare()
 

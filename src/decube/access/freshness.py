@@ -6,7 +6,8 @@ also before each request of a user: so the state of the primary decides.
 
 A server that lost the store does not see revoked tokens and bindings. It uses its last state for a
 limited time and then rejects. If the store responds, but the caches do not receive its changes, the
-server rejects at once: the copy of a standby can be old, and a watch can be silent.
+server stops using them at once: the copy of a standby can be old, and a watch can be silent. The
+changes may also just be late on a busy machine, so for a few seconds requests wait for them.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, DecubeError, Unavailable
 from decube.kit.net.unix_sockets import OWNER_SOCKET
-from decube.kit.tasks import wait_for_any
+from decube.kit.tasks import wait_at_most, wait_for_any
 from decube.objects.cache_comparison import compare_with_store
 from decube.store.types import KeyRange, RangeRequest, Revision
 
@@ -35,6 +36,8 @@ if TYPE_CHECKING:
 INTERVAL_S: Final = 0.5
 _CATCH_UP_S_MAX: Final = 0.3
 """The time in which a change has to arrive. With the interval, it is less than a second."""
+_LATE_S_MAX: Final = 3.0
+"""For this time after the caches have fallen behind, requests wait instead of being rejected."""
 _EARLY_S_MAX: Final = 0.05
 """How early a timer may fire."""
 _RESPONSE_S_MAX: Final = 1.0
@@ -51,7 +54,7 @@ _log = structlog.get_logger("decube.access")
 class FreshnessChecker:
     """Compares caches with the store, periodically and on request.
 
-    `check` is for each request, and `compare` before it for those of a standby.
+    `check` is for each request. `compare` comes before it on a standby, and while `is_behind`.
     """
 
     def __init__(
@@ -66,7 +69,9 @@ class FreshnessChecker:
         self._staleness_s_max = staleness_s_max
         self._clock = clock
         self._valid_until_s = float("-inf")
-        self._is_behind = False
+        self._is_current = asyncio.Event()
+        self._is_current.set()
+        self._behind_since_s = 0.0
         self._last = Revision(0)
         self._is_quiet = False
         self._is_confirmed = asyncio.Event()
@@ -74,13 +79,24 @@ class FreshnessChecker:
         self._requested = asyncio.Event()
         self._next: asyncio.Future[None] | None = None
 
+    @property
+    def is_behind(self) -> bool:
+        """Whether the store had changes that the caches lacked, at the last comparison."""
+        return not self._is_current.is_set()
+
     async def compare(self) -> None:
-        """Wait for a new comparison of the caches with the store. Concurrent calls share it.
+        """Wait for a new comparison of the caches with the store, and for changes that are late.
 
         If the store does not respond, the last result stands.
         """
-        if not self._is_responsive:
-            return
+        if self._is_responsive:
+            await self._request_comparison()
+        if self.is_behind:
+            left_s = self._behind_since_s + _LATE_S_MAX - self._clock.monotonic_s()
+            await wait_at_most(self._is_current.wait(), max(left_s, 0))
+
+    async def _request_comparison(self) -> None:
+        """Wait for a comparison that begins after this call. Concurrent calls share it."""
         if self._next is None:
             self._next = asyncio.get_running_loop().create_future()
         self._requested.set()
@@ -92,7 +108,7 @@ class FreshnessChecker:
 
     def check(self) -> None:
         """Raise `Unavailable` if the caches are stale, or were not confirmed in time."""
-        if self._is_behind:
+        if self.is_behind:
             raise Unavailable(
                 "this server cannot check permissions, because its copy of tokens and roles is old",
                 hint="`decube replication status` and `decube health` show why",
@@ -133,7 +149,7 @@ class FreshnessChecker:
             finally:
                 if waiting is not None:
                     waiting.set_result(None)
-            if self._is_behind or not self._is_responsive:
+            if self.is_behind or not self._is_responsive:
                 await backoff.pause()
             else:
                 backoff.reset()
@@ -143,12 +159,15 @@ class FreshnessChecker:
         """Compare the caches with the store once, and keep the result for `check`."""
         started_s = self._clock.monotonic_s()
         is_current = await self._caches_catch_up()
-        if is_current == self._is_behind:
+        if is_current == self.is_behind:
             _log.warning("the copy of tokens and roles changed", is_current=is_current)
-        self._is_behind = not is_current
         if is_current:
             self._valid_until_s = started_s + self._staleness_s_max
+            self._is_current.set()
             self._is_confirmed.set()
+        elif not self.is_behind:
+            self._behind_since_s = self._clock.monotonic_s()
+            self._is_current.clear()
 
     async def _wait_for_next_comparison(self) -> None:
         """Wait until the caches are due to be compared with the store, or a request asks.

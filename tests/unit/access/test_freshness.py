@@ -143,6 +143,7 @@ async def test_a_request_learns_at_once_that_the_cache_is_old(
 ) -> None:
     """On a standby, the state of the primary decides."""
     monkeypatch.setattr("decube.access.freshness._RESPONSE_S_MAX", WAIT_S_MAX)
+    monkeypatch.setattr("decube.access.freshness._LATE_S_MAX", 0)
     async with scene() as opened:
         opened.following.cancel()
         await asyncio.wait([opened.following])

@@ -138,6 +138,11 @@ class Authenticator:
             tasks.create_task(self._last_use.run())
             tasks.create_task(self.issuers.run())
 
+    @property
+    def is_behind(self) -> bool:
+        """Whether the cached tokens and signing keys lack changes of the store."""
+        return self._freshness.is_behind
+
     async def compare(self) -> None:
         """Wait until the cached tokens and signing keys have caught up with the store."""
         await self._freshness.compare()

@@ -75,6 +75,11 @@ class Authorizer:
             tasks.create_task(self._freshness.run())
             tasks.create_task(self._built_in.run())
 
+    @property
+    def is_behind(self) -> bool:
+        """Whether the cached roles and bindings lack changes of the store."""
+        return self._freshness.is_behind
+
     async def compare(self) -> None:
         """Wait until the cached roles and bindings have caught up with the store."""
         await self._freshness.compare()

@@ -11,6 +11,7 @@ from tests.support.orchestrator.api_servers import OwnApi, Request
 from tests.support.orchestrator.token_key import shared_token_key
 from tests.support.store.backends import embedded
 from tests.support.store.held_watches import HoldingStore
+from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.access.control import AccessControl, AlwaysOnGuard
 from decube.apiserver.auth.access_control import ApiServerAccessControl
@@ -91,8 +92,24 @@ async def test_a_service_account_waits_for_the_roles_and_for_a_restore() -> None
             await scene.request_as_service_account()
 
 
-async def test_a_standby_does_not_authorize_a_service_account_by_old_roles() -> None:
+async def test_a_request_waits_for_roles_that_are_late(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A busy server rejected all requests once a role had taken 0.3 s to reach its cache."""
+    monkeypatch.setattr("decube.access.freshness._LATE_S_MAX", WAIT_S_MAX)
+    async with starting_server() as scene:
+        await scene.request_as_service_account()
+        authorizer = await scene.control.authorization()
+        scene.copy.delivers.clear()
+        await scene.api.send(Request("POST", CLUSTER_ROLES, {"metadata": {"name": "new"}}))
+        await asyncio.to_thread(wait_until, lambda: authorizer.is_behind, "the role is late")
+        asyncio.get_running_loop().call_soon(scene.copy.delivers.set)
+        await scene.request_as_service_account()
+
+
+async def test_a_standby_does_not_authorize_a_service_account_by_old_roles(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """Unlike other users, it kept a revoked permission until the next periodic comparison."""
+    monkeypatch.setattr("decube.access.freshness._LATE_S_MAX", 0)
     async with starting_server() as scene:
         await scene.request_as_service_account()
         scene.control.is_standby = lambda: True
