@@ -58,14 +58,12 @@ def list_(
 async def _read_local_volumes(session: Session) -> list[VolumeRow]:
     from decube.cli.orchestrator.operations.volume_details import VolumeRow
     from decube.cli.orchestrator.volume_inventory import read_inventory
-    from decube.kube.replicated_volumes import copy_node_of
 
     return [
         VolumeRow(
             *(local.name, local.node, local.status),
             *(local.record.claim, local.record.capacity, local.is_bound),
             kind=local.kind,
-            has_copy=local.volume is not None and bool(copy_node_of(local.volume)),
         )
         for local in await read_inventory(session.api)
     ]
@@ -88,8 +86,7 @@ def _print_existing(
     nodes = set() if namespace else {volume.node for volume in volumes}
     sizes = cluster.run(lambda session: read_sizes(session, nodes))
     backups = cluster.run(lambda session: read_last_backups(session, namespace)) if volumes else {}
-    has_copies = any(volume.has_copy for volume in volumes)
-    copies = cluster.run(lambda session: read_copies(session, namespace)) if has_copies else {}
+    copies = cluster.run(lambda session: read_copies(session, namespace)) if volumes else {}
     has_images = any(volume.kind not in ("", "directory") for volume in volumes)
     objects, rows = [], []
     for volume in volumes:
@@ -97,7 +94,7 @@ def _print_existing(
         saved_at = backups.get(volume.claim) if backups and is_bound else None
         last_backup = saved_at and rfc3339(saved_at)
         fields = volume._asdict()
-        del fields["is_bound"], fields["has_copy"]
+        del fields["is_bound"]
         objects.append({**fields, "used_bytes": size, "last_backup": last_backup})
         del fields["kind"]
         if copy := copies.get(volume.claim) if is_bound else None:

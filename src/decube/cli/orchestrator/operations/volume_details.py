@@ -14,7 +14,6 @@ from decube.kit.tasks import for_each_concurrently
 from decube.kube.kinds import NODES, PERSISTENT_VOLUME_CLAIMS
 from decube.kube.local_volumes import SIZES_PATH
 from decube.kube.metadata import annotations_of, name_of
-from decube.kube.replicated_volumes import wants_copy
 from decube.kube.volumes import SELECTED_NODE
 
 _NODE_S_MAX: Final = 4.0
@@ -31,8 +30,6 @@ class VolumeRow(NamedTuple):
     is_bound: bool
     kind: str = ""
     """Empty if the user may not read PersistentVolumes."""
-    has_copy: bool = False
-    """Whether it has a copy on a second node, or is known to await one."""
 
 
 async def read_volumes_of_claims(session: Session) -> list[VolumeRow]:
@@ -46,7 +43,6 @@ async def read_volumes_of_claims(session: Session) -> list[VolumeRow]:
             claim=f"{session.namespace}/{name_of(claim)}",
             capacity=str(claim.get("status", {}).get("capacity", {}).get("storage", "")),
             is_bound=claim.get("status", {}).get("phase") == "Bound",
-            has_copy=wants_copy(claim),
         )
         for claim in claims
     ]
