@@ -189,8 +189,9 @@ class GroupReconciler:
         self._search_at_s = self._clock.monotonic_s() + _SEARCH_INTERVAL_S
         state = await read_state(self._api, group.namespace)
         nodes = {name: node for name, node in state.nodes.items() if can_fence(node)}
+        volumes = [member.volume for member in group.members]
         try:
-            return choose_target(state._replace(nodes=nodes), group.node, "", group.pods)
+            return choose_target(state._replace(nodes=nodes), group.node, "", group.pods, volumes)
         except Conflict as error:
             self._search_failure = error.message
             return ""

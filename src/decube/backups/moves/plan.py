@@ -100,10 +100,7 @@ def plan_move(state: ClusterState, request: MoveRequest) -> MovePlan:
         spec = workload["spec"]["template"]["spec"]
         if spec.get("nodeName") and any(used & group for used in _claim_sets(workload, local)):
             raise Conflict(f"{name_of(workload)} has a nodeName: remove it from its template")
-    has_images = any(
-        kind_of_successor(volume) != VolumeKind.DIRECTORY for volume in volumes.values()
-    )
-    target = choose_target(state, source, target, pods, has_disk_images=has_images)
+    target = choose_target(state, source, target, pods, volumes.values())
     return MovePlan(volumes, source, target, pods)
 
 
@@ -199,8 +196,7 @@ def choose_target(
     source: str,
     requested: str,
     pods: Sequence[Pod],
-    *,
-    has_disk_images: bool = False,
+    volumes: Iterable[PersistentVolume],
 ) -> str:
     """Return the requested node, or the suitable one with the fewest local volumes."""
     if requested and requested not in state.nodes:
@@ -209,7 +205,7 @@ def choose_target(
     devices = DeviceCheck(state.devices, pods)
     obstacles = {n: next(_obstacles(state, state.nodes[n], pods, devices), "") for n in names}
     if suitable := [name for name in names if not obstacles[name]]:
-        if has_disk_images:
+        if any(kind_of_successor(volume) != VolumeKind.DIRECTORY for volume in volumes):
             suitable = [n for n in suitable if can_make_disk_images(state.nodes[n])] or suitable
         local = filter(is_local_path_volume, state.volumes.values())
         return min(suitable, key=Counter(map(node_name_of_local_volume, local)).__getitem__)

@@ -69,7 +69,7 @@ def is_disk_image(volume: PersistentVolume) -> bool:
     return kind_of(volume) != VolumeKind.DIRECTORY
 
 
-def kind_on_node(volume: PersistentVolume | PersistentVolumeClaim) -> VolumeKind:
+def kind_on_node(volume: PersistentVolume) -> VolumeKind:
     """Return the kind that a volume really has, as far as its agent has reported it."""
     if not (limit := annotations_of(volume).get(ENFORCED_LIMIT)):
         return VolumeKind.DIRECTORY
