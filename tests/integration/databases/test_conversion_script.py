@@ -16,7 +16,7 @@ from decube.applications.compose.databases.translation import OWN_SETTINGS
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-pytestmark = pytest.mark.requires("root", "PostgreSQL", "busybox", "setpriv")
+pytestmark = [pytest.mark.slow, pytest.mark.requires("root", "PostgreSQL", "busybox", "setpriv")]
 _SCRIPT = ROOT / "src/decube/applications/databases/database.sh"
 _GOSU = 'user=$1; shift; exec setpriv --reuid "$user" --regid "$user" --clear-groups "$@"'
 

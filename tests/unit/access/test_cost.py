@@ -37,6 +37,7 @@ async def test_shared_roles_are_not_used_while_they_are_stale(
 ) -> None:
     """A revocation by an administrator found no binding, and left the permission in place."""
     monkeypatch.setattr("decube.access.freshness._CATCH_UP_S_MAX", 0)
+    monkeypatch.setattr("decube.access.freshness._LATE_S_MAX", 0)
     async with embedded() as store, access_over(store) as other_server:
         control = AccessControl(store, store, UnreadableRows(), AccessSettings(), pytest.fail)
         try:
