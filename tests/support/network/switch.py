@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
 _NOWHERE: Final = "02:00:00:00:00:01"
+_OF_TEST: Final = "02:00:00:00:01:fe"
+"""A bridge would take its lowest port's, so a reboot would outdate the others' neighbour caches."""
 
 
 class Switch:
@@ -38,7 +40,7 @@ class Switch:
         self._own = LoopbackOnly()
         self._machines: list[MachineNetwork] = []
         with self.entered():
-            _ip("link add switch type bridge", "link set switch up")
+            _ip(f"link add switch address {_OF_TEST} type bridge", "link set switch up")
             _add_addresses("switch", self._addresses(254))
 
     def add(self) -> MachineNetwork:
