@@ -32,7 +32,7 @@ def test_a_drain_and_a_promotion_switch_to_the_copy_and_back(cluster: Cluster) -
 
     drained = db.succeed("drain", first, "--yes")
     assert "volume shop/data-db-0 switched to its copy, without a loss" in drained
-    assert all(copy["age_s"] is not None for copy in db.copies())
+    wait_until(lambda: all(c["age_s"] is not None for c in db.copies()), "the copies have an age")
     db.assert_nothing_is_lost()
     rejected = db.user("volumes", "promote", "data-db-0", "-n", "shop")
     assert "is cordoned" in rejected.stderr

@@ -100,8 +100,10 @@ class Leader:
         self.api, self.agents = Api(self.shop), self
         self.records = OperationRecords(store, self.clock, FAILOVERS)
         self.failing_task: type[Message] | None = None
+        self.tasks: list[tuple[str, type[Message]]] = []
 
-    async def ask(self, _node: str, task: Message, _kind: type) -> Message:
+    async def ask(self, node: str, task: Message, _kind: type) -> Message:
+        self.tasks.append((node, type(task)))
         if type(task) is self.failing_task:
             raise Unavailable("no space left on device")
         return Age(3) if isinstance(task, Inspect | Seal) else Done()
@@ -171,6 +173,12 @@ async def test_a_node_that_returns_before_the_decision_keeps_its_volumes() -> No
         with pytest.raises(Conflict, match="has returned in time"):
             await leader.attempt()
         assert leader.shop.group.node == "a"
+
+
+async def test_the_old_volumes_count_as_copies_before_the_new_ones_are_used() -> None:
+    async with switching(is_lossless=True) as leader:
+        await leader.attempt()
+        assert leader.tasks[-2:] == [("a", Demote), ("b", Seal)]
 
 
 async def test_a_switchover_leaves_a_full_disk() -> None:
