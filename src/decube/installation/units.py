@@ -46,7 +46,7 @@ LimitNOFILE=65536
 OOMScoreAdjust=-999
 # Its standby serves DNS to the pods until the next agent runs.
 KillMode=process
-# While fenced pods depend on it, it asks for a watchdog.
+# While it has fenced pods, it asks for a watchdog.
 NotifyAccess=main
 WatchdogSignal=SIGKILL
 """

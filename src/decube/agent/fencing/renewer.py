@@ -99,11 +99,13 @@ class FenceRenewer:
             for hold in holds:
                 for ip in hold.partner_ips:
                     self._socket.send(ip, Renewal(hold.term, now_s))
+            if state.holds:
+                self._watchdog.ping()
+            else:  # Without a server, a restarted partner would renew nothing.
+                self._watchdog.close()
             if state.is_idle:
                 self._socket.close()
-                self._watchdog.close()
             else:
-                self._watchdog.ping()
                 for ip in needs.addresses.own_addresses:
                     with suppress(OSError):  # The holders report a partner that is silent.
                         self._socket.listen(ip)

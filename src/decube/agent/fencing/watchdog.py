@@ -1,4 +1,4 @@
-"""Lets systemd restart an agent that hangs while fences depend on it.
+"""Lets systemd restart an agent that hangs while it holds fences.
 
 Its fenced pods are cut off by then. A new agent opens their fences sooner than the node would count
 as silent, and unlike a failover that loses no write. Without fences, a slow agent is left alone.
