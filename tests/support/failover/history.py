@@ -84,7 +84,7 @@ def collecting(history: History, address: str) -> Iterator[int]:
             connections.append(self.connection)
             with suppress(OSError):
                 for line in self.rfile:
-                    if line.endswith(b"\n"):
+                    if line.endswith(b"\n") and line.strip():  # psql ends `\watch` with "".
                         writer, sequence = line.decode().split()
                         history.record(writer, int(sequence), self.client_address[0])
 

@@ -10,7 +10,8 @@ import pytest
 from tests.unit.applications.test_databases import claim, nodes, running, steps_of
 
 from decube.applications.databases.lifecycle import plan_database
-from decube.applications.databases.lost_instances import REPLACEMENT_DELAY_S
+from decube.applications.databases.lost_instances import REPLACEMENT_DELAY_S, SILENT_AGENT_DELAY_S
+from decube.kube.lost_nodes.verdict import LOST_REASON
 
 if TYPE_CHECKING:
     from decube.applications.databases.observed import ObservedDatabase
@@ -18,9 +19,11 @@ if TYPE_CHECKING:
 NOW = "2027-01-01T00:00:00Z"
 
 
-def with_unready(*unready: str, status: str = "Unknown") -> ObservedDatabase:
+def with_unready(
+    *unready: str, status: str = "Unknown", reason: str = LOST_REASON
+) -> ObservedDatabase:
     """Return a database whose instance N is on the node N. The first is the primary."""
-    conditions = {"conditions": [{"type": "Ready", "status": status}]}
+    conditions = {"conditions": [{"type": "Ready", "status": status, "reason": reason}]}
     down = {name: {"metadata": {"name": name}, "status": conditions} for name in unready}
     return deepcopy(replace(running(), nodes=nodes("1", "2", "3") | down))
 
@@ -42,6 +45,14 @@ def steps(observed: ObservedDatabase) -> list[str]:
 def test_the_pod_of_a_silent_primary_is_deleted_at_once() -> None:
     """Its clients hung for five minutes, and with a dead agent no standby took over until then."""
     assert steps(with_unready("1")) == ["delete db-pg-1 (Pod)"]
+
+
+def test_a_primary_whose_machine_responds_gets_time_for_its_agent() -> None:
+    late = with_unready("1", reason="NodeStatusUnknown")
+    assert not steps(replace(late, unreachable_s={"1": SILENT_AGENT_DELAY_S - 1}))
+    assert steps(replace(late, unreachable_s={"1": SILENT_AGENT_DELAY_S})) == [
+        "delete db-pg-1 (Pod)"
+    ]
 
 
 def test_a_primary_stays_if_no_standby_could_take_over_or_its_agent_reports() -> None:

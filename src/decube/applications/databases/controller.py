@@ -1,7 +1,7 @@
 """The leader's work for replicated databases: observes each, follows its plan, and reports.
 
 It polls, because the primary's view of its standbys is in no object. All state is in the objects,
-except for how long a standby has been absent, which a new leader counts anew.
+except for how long a standby or an agent has been absent, which a new leader counts anew.
 """
 
 from __future__ import annotations
@@ -34,6 +34,7 @@ from decube.kube.databases.replicated import (
 )
 from decube.kube.local_volumes import node_name_of_local_volume
 from decube.kube.metadata import annotations_of, labels_of, name_of, uid_of
+from decube.kube.nodes import is_node_unreachable
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
@@ -64,6 +65,7 @@ class DatabaseController:
         self._streaming: tuple[str, float, Collection[str]] = ("", 0.0, ())
         """The last response of a primary: its name, the time, and its standbys."""
         self._absent_since_s: dict[str, float] = {}
+        self._unreachable_since_s: dict[str, float] = {}
 
     async def run(self) -> None:
         """Return when nothing is left to do until one of its objects changes."""
@@ -142,6 +144,7 @@ class DatabaseController:
         primary, asked_s, standbys = self._streaming
         is_fresh = self._clock.monotonic_s() - asked_s < _STREAMING_AGE_S_MAX
         is_known = bool(is_fresh and primary and primary == serving_primary_of(cluster))
+        nodes = {name_of(node): node for node in await self._caches.list_objects(kinds.NODES)}
         return ObservedDatabase(
             name=self._name,
             namespace_uid=await self._needs.find_namespace_uid(self._namespace),
@@ -151,7 +154,8 @@ class DatabaseController:
             volumes=volumes,
             jobs=await self._list(kinds.JOBS),
             pods=pods,
-            nodes={name_of(node): node for node in await self._caches.list_objects(kinds.NODES)},
+            nodes=nodes,
+            unreachable_s=self._measure_silence(nodes),
             nodes_of_claims=await self._find_nodes(claims),
             streaming=standbys if is_known else None,
             absent_s=self._measure_absence(claims if is_known else (), {primary, *standbys}),
@@ -181,6 +185,12 @@ class DatabaseController:
         }
         self._absent_since_s = {uid: earlier.get(uid, now_s) for uid in absent}
         return {name: now_s - self._absent_since_s[uid] for uid, name in absent.items()}
+
+    def _measure_silence(self, nodes: dict[str, Any]) -> dict[str, float]:
+        now_s, earlier = self._clock.monotonic_s(), self._unreachable_since_s
+        names = (name for name, node in nodes.items() if is_node_unreachable(node))
+        self._unreachable_since_s = {name: earlier.get(name, now_s) for name in names}
+        return {name: now_s - since_s for name, since_s in self._unreachable_since_s.items()}
 
     async def _read_volumes(self, deployment: Object) -> dict[str, Object]:
         application, volumes = labels_of(deployment).get(APPLICATION_LABEL), {}

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 from decube.applications.databases.observed import Step, delete, has_files, usable_nodes
 from decube.applications.workload_state import has_ended
 from decube.kube.databases.instances import INSTANCE_LABEL, INSTANCES, is_server
+from decube.kube.lost_nodes.verdict import is_lost
 from decube.kube.metadata import is_terminating, labels_of, name_of
 
 if TYPE_CHECKING:
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
 
 REPLACEMENT_DELAY_S: Final = 300
 """A machine that reboots should keep its instance, since a new one copies the whole database."""
+SILENT_AGENT_DELAY_S: Final = 60
+"""Slowness is not death. But no new client reaches a primary on an unready node, so it is short."""
 
 
 def plan_lost_instances(observed: ObservedDatabase, deployment: Object) -> list[Step]:
@@ -48,7 +51,12 @@ def _evict_silent_instance(observed: ObservedDatabase) -> list[Step]:
     if sum(map(observed.is_serving, observed.pods)) < INSTANCES - 1:
         return []
     pods = (pod for pod in observed.pods if is_server(pod))
-    return delete(pod for pod in pods if observed.is_silent(pod["spec"].get("nodeName", "")))
+    return delete(pod for pod in pods if _is_silent(observed, pod["spec"].get("nodeName", "")))
+
+
+def _is_silent(observed: ObservedDatabase, node: str) -> bool:
+    is_overdue = observed.unreachable_s.get(node, 0) >= SILENT_AGENT_DELAY_S
+    return is_overdue or (node in observed.nodes and is_lost(observed.nodes[node]))
 
 
 def _release_deleted_claim(observed: ObservedDatabase) -> list[Step]:

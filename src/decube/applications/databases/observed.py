@@ -11,7 +11,7 @@ from decube.kube.databases.instances import is_server, primary_claim
 from decube.kube.databases.replicated import DatabaseStatus
 from decube.kube.metadata import is_terminating, name_of
 from decube.kube.node_affinity import RequiredNodeAffinityMatcher
-from decube.kube.nodes import is_node_ready, is_node_unreachable
+from decube.kube.nodes import is_node_ready
 from decube.kube.taints import taints_of, untolerated_blocking_taints
 
 if TYPE_CHECKING:
@@ -44,6 +44,8 @@ class ObservedDatabase:
     """The standbys that the primary reports as following it. None if it does not respond."""
     absent_s: Mapping[str, float] = field(default_factory=dict)
     """For how long the primary has missed each other standby."""
+    unreachable_s: Mapping[str, float] = field(default_factory=dict)
+    """For how long the leader has seen each node without a report of its agent."""
 
     @property
     def primary(self) -> Object | None:
@@ -63,10 +65,6 @@ class ObservedDatabase:
     def is_down(self, node: str) -> bool:
         """Return whether a node is unready or deleted. "" is no node."""
         return bool(node) and not (node in self.nodes and is_node_ready(self.nodes[node]))
-
-    def is_silent(self, node: str) -> bool:
-        """Return whether a node's agent does not report, not even that it is unready."""
-        return node in self.nodes and is_node_unreachable(self.nodes[node])
 
     def is_serving(self, pod: Object) -> bool:
         """Return whether a pod is a ready instance that is to stay."""
