@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import subprocess
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import pytest
@@ -161,11 +162,13 @@ def test_what_was_synced_outlasts_a_power_cut_of_the_disk(tmp_path: Path) -> Non
         with opened(top / "file", os.O_RDWR) as file:
             os.write(file, b"synced")
             os.fsync(file)
-        (top / "cached").write_text("lost")
         shut_down(disk)
+        with suppress(OSError):  # Before the cut, another process's `sync` could save it.
+            (top / "cached").write_text("lost")
         store.unmount_all()
-        subprocess.run(["umount", "--lazy", disk], check=True)
+        xfs.remove_mount(disk)  # also in the mount namespaces that other tests have made since
         wait_until(lambda: not _has_device(disk.with_suffix(".disk")), "the disk is off")
+        disk.mkdir()
         subprocess.run(["mount", "-o", "loop", disk.with_suffix(".disk"), disk], check=True)
         store.mount("data")
         assert {path.name: path.read_text() for path in top.iterdir()} == {"file": "synced"}
