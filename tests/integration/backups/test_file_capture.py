@@ -95,8 +95,9 @@ async def test_only_the_files_in_use_are_copied(
     volume: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     changed_ns = (volume / "idle").stat().st_ctime_ns
-    await asyncio.to_thread(wait_until, lambda: time.time_ns() > changed_ns + 10**9, "its age")
-    monkeypatch.setattr(file_capture, "_AGES_NS", (0, 10**9))
+    age_ns = 5 * 10**9  # The busy file must still be younger when it is surveyed.
+    await asyncio.to_thread(wait_until, lambda: time.time_ns() > changed_ns + age_ns, "its age")
+    monkeypatch.setattr(file_capture, "_AGES_NS", (0, age_ns))
     async with prepared(volume, is_busy=True) as capture:
         await capture.capture(time.monotonic() + 60)
         (volume / "db").write_text("new\n")

@@ -72,7 +72,7 @@ def test_the_survivor_of_a_kill_thaws(file: Path, tmp_path: Path, victim: str) -
 
 
 def test_the_limit_ends_the_pause_of_a_stuck_agent(file: Path, tmp_path: Path) -> None:
-    with frozen_by_agent(file, tmp_path, limit_s=2) as (agent, _):
+    with frozen_by_agent(file, tmp_path, limit_s=5) as (agent, _):
         os.kill(agent, signal.SIGSTOP)
         wait_until(lambda: not is_frozen(file), "the thaw")
 

@@ -75,6 +75,8 @@ def test_busy_volumes_fit_together_and_an_idle_one_needs_no_pause(cluster: Clust
     shop.add_pod("writer", COUNTER, ["one", "two"], livenessProbe=probe | {"failureThreshold": 1})
     shop.add_pod("reader", "echo text >/idle/file; sleep 3600", ["idle"])
     shop.wait_until_ready("writer", "reader")
+    idle = shop.files("idle") / "file"
+    wait_until(lambda: idle.exists() and idle.read_text(), "the only write to the idle volume")
     (shop.files("one") / "large").write_bytes(large := os.urandom(20 << 20))
     wait_until((shop.files("two") / "z").exists, "the first write")
 

@@ -348,7 +348,8 @@ def test_a_copy_waits_and_takes_no_address(teams: Teams) -> None:
     backups_of(copy).run("restore")
     assert copy.get(kinds.DEPLOYMENTS, "web")["spec"]["replicas"] == 0
 
-    assert copy.delete(kinds.JOBS, "once").is_ok
+    # By default, a Job stays until the garbage collector has orphaned its pods.
+    assert copy.delete(kinds.JOBS, "once", propagationPolicy="Background").is_ok
     backups_of(copy).text("start")
     assert copy.get(kinds.DEPLOYMENTS, "web")["spec"]["replicas"] == 2
     assert not copy.get(kinds.CRON_JOBS, "charge")["spec"]["suspend"]

@@ -95,10 +95,13 @@ def test_a_drain_needs_the_options_of_its_pods_and_is_audited_with_its_user(
     assert (is_cordoned(server), pods_on_node(server)) == (True, [])
     assert ann.succeed("drain", f"node/{NODE}", "--undo") == f"node/{NODE} accepts pods again\n"
 
-    entries = map(json.loads, (server.directory / "audit.log").read_text().splitlines())
-    evictions = [entry for entry in entries if entry.get("resource") == "pods/eviction"]
-    users = {(e["user"], e["authentication"]) for e in evictions if e["name"] == "alone"}
-    assert users == {("ann", "internal")}
+    def users() -> set[tuple[str, str]]:
+        *lines, _unfinished = (server.directory / "audit.log").read_text().split("\n")
+        evictions = [e for e in map(json.loads, lines) if e.get("resource") == "pods/eviction"]
+        return {(e["user"], e["authentication"]) for e in evictions if e["name"] == "alone"}
+
+    wait_until(users, "the thread of the audit log has written the eviction")
+    assert users() == {("ann", "internal")}
 
 
 def test_a_user_who_cannot_see_volumes_is_warned_about_claims(

@@ -41,7 +41,8 @@ def test_a_client_that_leaves_ends_its_sandbox(tmp_path: Path) -> None:
         server.ensure_started()
         assert server.process is not None
         pid = server.process.pid
-        with logged_in(server, "cluster-admin").start("plan", "--survive", "1") as client:
+        long_plan = ("plan", "--add-machines", "100", "--survive", "1")
+        with logged_in(server, "cluster-admin").start(*long_plan) as client:
             wait_until(lambda: sandboxes_of(pid), "the sandbox has started")
             (sandbox,) = sandboxes_of(pid)
             score = Path(f"/proc/{sandbox}/oom_score_adj")
