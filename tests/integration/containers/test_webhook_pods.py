@@ -13,6 +13,7 @@ from tests.support.access.certificates import TestCa
 from tests.support.nodes.containerd import IMAGE
 from tests.support.nodes.machines import cluster_of_machines
 from tests.support.orchestrator import webhook_program
+from tests.support.orchestrator.crds import wait_until_established
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -126,7 +127,7 @@ def test_a_webhook_converts_objects(cluster: Cluster, ca: TestCa) -> None:
     }
     name = "things.example.com"
     create(cluster, "apiextensions.k8s.io/v1", "CustomResourceDefinition", name, spec=spec)
-    cluster.kubectl("wait", "--for=condition=Established", f"crd/{name}", "--timeout=50s")
+    wait_until_established(cluster.kubectl, name)
     create(cluster, "example.com/v1", "Thing", "a")
     found = cluster.kubectl("get", "--raw", "/apis/example.com/v2/namespaces/default/things/a")
     assert json.loads(found).items() >= {"apiVersion": "example.com/v2", "by": "pod"}.items()

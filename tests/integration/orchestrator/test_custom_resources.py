@@ -6,6 +6,7 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from tests.support.orchestrator.crds import wait_until_established
 from tests.support.orchestrator.server import Orchestrator
 
 if TYPE_CHECKING:
@@ -72,7 +73,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
 
 def define(server: Orchestrator, text: str, name: str) -> None:
     server.kubectl("apply", "-f", "-", given=text)
-    server.kubectl("wait", "--for=condition=Established", f"crd/{name}", "--timeout=20s")
+    wait_until_established(server.kubectl, name)
 
 
 def widget(name: str, **spec: Any) -> str:  # noqa: ANN401 - any JSON
@@ -233,8 +234,8 @@ def test_a_definition_changes_its_kind_until_it_is_established(server: Orchestra
         )
 
     apply("bolts", "Bolt")
-    server.kubectl("wait", "--for=condition=Established", "crd/bolts.renamed.example.com")
+    wait_until_established(server.kubectl, "bolts.renamed.example.com")
     apply("nuts", "Bolt")
     apply("nuts", "Nut")
-    server.kubectl("wait", "--for=condition=Established", "crd/nuts.renamed.example.com")
+    wait_until_established(server.kubectl, "nuts.renamed.example.com")
     assert "field is immutable" in apply("nuts", "Screw", is_ok=False)

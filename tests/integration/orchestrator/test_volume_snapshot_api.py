@@ -6,6 +6,7 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from tests.support.orchestrator.crds import wait_until_established
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.users import logged_in
 from tests.support.waiting import wait_until
@@ -95,7 +96,7 @@ def test_the_crds_of_a_csi_driver_come_and_go_without_a_loss(server: Orchestrato
         definition["metadata"]["annotations"] = {"api-approved.kubernetes.io": "unapproved"}
         definition["spec"]["names"] = {**definition["status"]["acceptedNames"], "categories": ["x"]}
     create(server, *definitions)
-    server.kubectl("wait", "--for=condition=Established", "crds", "--all")
+    wait_until_established(server.kubectl)
     served = ("get", "--raw", f"/apis/{GROUP}/v1")
     wait_until(lambda: server.kubectl(*served).count('"x"') == 3, "the CRDs are served")
 
