@@ -31,17 +31,26 @@ def pytest_runtest_makereport(
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)
-def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
-    """Tear down the fixtures of all scopes after a failure.
+def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> Generator[None]:
+    """Tear down the fixtures of all scopes after a failure, and the file's before an earlier test.
 
-    Otherwise the rerun and later tests would meet what the failure left in a shared server. This
+    Otherwise the rerun and other tests would meet what they do not expect in a shared server. This
     precedes pytest-rerunfailures, which would keep the shared fixtures.
     """
     setup_state = item.session._setupstate  # pytest has no public way.
     try:
         if item.stash[HAS_FAILED]:
             setup_state.teardown_exact(None)
+        elif _goes_back_in_file(item, nextitem):
+            setup_state.teardown_exact(item.getparent(pytest.Module).parent)
         return (yield)
     except BaseException:
         setup_state.teardown_exact(None)
         raise
+
+
+def _goes_back_in_file(item: pytest.Item, nextitem: pytest.Item | None) -> bool:
+    """Detect a worker that has stolen the end of another's queue, and now the tests before it."""
+    if nextitem is None or nextitem.path != item.path:
+        return False
+    return item.session.items.index(nextitem) < item.session.items.index(item)

@@ -70,6 +70,26 @@ def test_it():
     signal.pause()
 """
 
+STOLEN_ORDER = """
+def pytest_runtestloop(session):
+    stolen = [session.items[index] for index in (2, 3, 0, 1)]
+    for item, nextitem in zip(stolen, [*stolen[1:], None]):
+        item.ihook.pytest_runtest_protocol(item=item, nextitem=nextitem)
+    return True
+"""
+SHARING_TESTS = """
+import pytest
+
+@pytest.fixture(scope="module")
+def server():
+    return []
+
+@pytest.mark.parametrize("number", range(4))
+def test_it(server, number):
+    server.append(number)
+    assert server == [[0], [0, 1], [2], [2, 3]][number]
+"""
+
 
 def run_pytest(directory: Path, tests: str, *plugins: str) -> subprocess.CompletedProcess[str]:
     (directory / "test_it.py").write_text(tests)
@@ -89,6 +109,13 @@ def test_shared_fixtures_are_set_up_again_only_after_a_failure(tmp_path: Path) -
     done = run_pytest(tmp_path, TESTS, "tests.integration.conftest")
     assert done.returncode == 0, done.stdout
     assert (tmp_path / "log").read_text() == "<()>" * 4
+
+
+def test_no_test_meets_what_a_later_one_of_its_file_has_left(tmp_path: Path) -> None:
+    """A worker that stole twice from the same file kept its server for the earlier tests."""
+    (tmp_path / "conftest.py").write_text(STOLEN_ORDER)
+    done = run_pytest(tmp_path, SHARING_TESTS, "tests.integration.conftest")
+    assert "4 passed" in done.stdout, done.stdout
 
 
 def test_a_rerun_that_hangs_reaches_the_time_limit(tmp_path: Path) -> None:
