@@ -59,6 +59,8 @@ def browser() -> Iterator[Browser]:
     expect.set_options(timeout=WAIT_S_MAX * 1000)
     with sync_playwright() as playwright:
         running = playwright.chromium.launch(executable_path=chromium, args=CHROMIUM_OPTIONS)
+        # Its other waits end after 30 s, just when the page repeats a request that was denied.
+        running.on("context", lambda context: context.set_default_timeout(WAIT_S_MAX * 1000))
         yield running
         running.close()
 
