@@ -136,6 +136,13 @@ def go(page: Page, view: str) -> None:
     page.evaluate("view => void (location.hash = view)", view)
 
 
+def methods_of_requests(page: Page, part: str) -> list[str]:
+    """Collect those with a part in their URL: the previous view can still post access reviews."""
+    methods: list[str] = []
+    page.on("request", lambda request: part in request.url and methods.append(request.method))
+    return methods
+
+
 def compact(server: Orchestrator) -> None:
     """Write, so that no object has the latest revision, and forget all earlier ones."""
     for _ in range(2):
@@ -184,6 +191,16 @@ def test_the_sign_in_returns_to_the_current_view(
     tab.get_by_text("Sign in to see this").wait_for()
     tab.get_by_role("navigation", name="Views").get_by_role("link", name="Sign in").click()
     sign_in(tab, token)
+    assert tab.url.endswith("#/keys")
+
+
+def test_a_response_does_not_undo_a_click(server: Orchestrator, tab: Page, token: str) -> None:
+    """If it arrived between a click on a link and its `hashchange`, it opened another view."""
+    tab.goto(f"http://{server.rest_address}/#/sign-in")
+    tab.get_by_label("Its code, or your token").fill(token)
+    tab.evaluate("history.replaceState(null, '', '#/keys')")
+    tab.get_by_role("button", name="Sign in").click()
+    expect(tab.get_by_role("button", name="Sign in", disabled=True)).to_have_count(0)
     assert tab.url.endswith("#/keys")
 
 
@@ -338,6 +355,7 @@ def test_an_edit_of_an_ended_session_returns_only_to_its_user(
         run(server, "access", "grant", "edit", "--user", user, "-n", "default")
     tab.goto(f"http://{server.rest_address}/#/sign-in?back=%23/create")
     sign_in(tab, token_of(server, name))
+    tab.get_by_text("Signed in as").wait_for()  # Until then, an edit has no owner.
     tab.locator(".cm-content").fill("half-written")
     run(server, "access", "tokens", "revoke", "--user", name)
     tab.get_by_role("main").get_by_role("link", name="Sign in").click()
@@ -405,8 +423,7 @@ def test_a_double_click_starts_one_run(server: Orchestrator, page: Page, name: s
     run_id = run(server, "jobs", "run", name).strip()
     run(server, "jobs", "cancel", run_id)
     go(page, f"#/runs/{run_id}")
-    methods: list[str] = []
-    page.on("request", lambda request: methods.append(request.method))
+    methods = methods_of_requests(page, "/api/v1/runs")
     page.get_by_role("button", name="Run again").click()
     page.get_by_role("dialog").get_by_role("button", name="Start").dblclick()
     page.get_by_role("region", name="Approval of ask").wait_for()
@@ -521,8 +538,7 @@ def test_a_double_click_does_not_undo_its_action(
     """The second click hit "Uncordon" if the server had been fast enough."""
     create(server, {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}})
     go(page, f"#/kubernetes/core/nodes/-/{name}")
-    methods: list[str] = []
-    page.on("request", lambda request: methods.append(request.method))
+    methods = methods_of_requests(page, "/nodes/")
     page.get_by_role("button", name="Cordon", exact=True).click()
     page.get_by_role("button", name="Uncordon").hover()
     page.mouse.down(click_count=2)
@@ -539,12 +555,11 @@ def test_a_schedule_runs_once_and_shows_its_run(
     publish_approval(server, name)
     run(server, "jobs", "schedule", "create", name, name, "--cron", "0 3 * * *")
     go(page, f"#/schedules?q={name}")
-    methods: list[str] = []
-    page.on("request", lambda request: methods.append(request.method))
+    methods = methods_of_requests(page, "/api/v1/schedules")
     page.get_by_role("button", name="Run now").dblclick()
-    assert methods.count("POST") == 1
     page.get_by_role("status").get_by_role("link").click()
     page.get_by_role("region", name="Approval of ask").wait_for()
+    assert methods.count("POST") == 1
 
 
 def test_the_calendar_starts_today(server: Orchestrator, chromium: Browser, token: str) -> None:

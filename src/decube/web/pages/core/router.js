@@ -59,7 +59,10 @@ export function go(address) {
 /** Return a `go` for the end of a request, which does nothing once the user has left the view. */
 export function useGo() {
   const isMounted = useIsMounted();
-  return (/** @type {string} */ address) => isMounted() && go(address);
+  // After a click on a link, the view stays until `hashchange`, and a response can come first.
+  const view = () => to(route().path);
+  const [own] = useState(view);
+  return (/** @type {string} */ address) => isMounted() && view() === own && go(address);
 }
 
 /** @returns {Route} */
