@@ -141,7 +141,8 @@ async def test_streams_outlast_tokens_but_not_groups(tmp_path: Path) -> None:
     """Logs and terminals ended with the ID token of their start, although it had been renewed."""
     with oidc_provider(tmp_path) as provider, protected(provider, tmp_path) as node:
         url = provider.redirect = f"http://{node.rest_address}/"
-        provider.lifetime = timedelta(seconds=3)
+        # Each request renews the token, and a pause of this length during one ends the session.
+        provider.lifetime = timedelta(seconds=8)
         async with visiting(f"{url}#/kubernetes/core/services", []) as page:
             sockets: list[WebSocket] = []
             page.on("websocket", lambda socket: sockets.append(socket))  # noqa: PLW0108 - no builtin

@@ -226,7 +226,7 @@ def test_a_change_appears_by_itself(server: Orchestrator, page: Page) -> None:
     page.get_by_text("1 of 1 ready").wait_for()
     page.get_by_role("group", name="Diagram of related objects").wait_for()
     assert accessibility_problems(page) == []
-    server.kubectl("delete", "deployment", "other")
+    server.kubectl("delete", "deployment", "other", "--cascade=foreground")
     page.get_by_text("It was deleted.").wait_for()
 
 
@@ -279,16 +279,13 @@ def test_tabs_share_a_sign_in_and_a_sign_out(server: Orchestrator, own_page: Pag
 def test_a_node_has_the_number_of_its_unfinished_pods(server: Orchestrator, page: Page) -> None:
     """A node with many finished pods looked like the busiest."""
     open_view(page, "Overview")
-    node = page.locator(".card li").filter(has_text="simulated-0")
-    before = node.get_by_text(" pod").inner_text()
-    template = {
-        "metadata": {"annotations": {"simulation.decube.io/outcome": "succeed"}},
-        "spec": {"nodeName": "simulated-0"},
-    }
+    count = server.kubectl("get", "pods", "-o", "jsonpath={..spec.nodeName}").count("simulated-0")
+    metadata = {"annotations": {"simulation.decube.io/outcome": "succeed"}}
+    template = {"metadata": metadata, "spec": {"nodeName": "simulated-0"}}
     flags = ("--image=a", "--restart=Never", f"--overrides={json.dumps(template)}")
     server.kubectl("run", "finished", *flags)
     page.locator(".card").get_by_text("Completed").wait_for()
-    node.get_by_text(before, exact=True).wait_for()
+    page.locator(".card li", has_text="simulated-0").get_by_text(f"{count} pod").wait_for()
     server.kubectl("delete", "pod", "finished")
 
 
@@ -451,7 +448,10 @@ def test_a_rejected_form_keeps_what_was_typed(page: Page) -> None:
 
 def test_shortcuts_can_be_turned_off(page: Page) -> None:
     """WCAG asks for it, because speech input presses letters too."""
+    # The page forgets "g" after a second, so its clock stands still.
+    page.evaluate("() => { const now = performance.now(); performance.now = () => now; }")
     page.keyboard.type("gl")
+    page.evaluate("delete performance.now")
     page.get_by_role("heading", name="Leases").wait_for()
     page.get_by_role("button", name="Shortcuts").click()
     page.get_by_label("Use these keys").uncheck()

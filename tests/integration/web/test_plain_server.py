@@ -46,7 +46,7 @@ def test_empty_lists_name_the_command_that_fills_them(tmp_path: Path) -> None:
             for view in ("Pods", "Keys", "Leases"):
                 page.get_by_role("navigation", name="Views").get_by_role("link", name=view).click()
                 note = page.locator("main code", has_text="decube").locator("..")
-                page.get_by_role("heading", name=view).wait_for()
+                page.get_by_role("heading", name=view, level=1).wait_for()
                 assert note.inner_text().endswith("s one.")
 
 

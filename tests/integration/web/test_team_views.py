@@ -191,6 +191,8 @@ def test_a_list_waits_for_the_roles_of_a_member(teams: Teams, chromium: Browser)
     assert member.create(kinds.CONFIG_MAPS, "prices").is_ok
     with signed_in(chromium, member) as page:
         follow(page, "ConfigMaps")
+        # Otherwise the held request could be one from before the reload.
+        page.get_by_role("link", name="prices").wait_for()
         held: list[Route] = []
         page.route("**/access/rules?*", lambda route: held.append(route))  # noqa: PLW0108 - no builtin
         page.reload()
