@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 import yaml
+from tests.support.orchestrator.crds import wait_until_established
 from tests.support.orchestrator.migration_source import Clients, kubernetes_source
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.users import logged_in
@@ -215,7 +216,7 @@ def test_an_owner_that_waits_for_its_conversion_webhook_keeps_its_dependents(
     crd = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition"}
     source.kubectl("create namespace things")
     create(source, {**crd, "metadata": {"name": "things.example.com"}, "spec": spec})
-    source.kubectl("wait crd/things.example.com --for=condition=Established")
+    wait_until_established(source.kubectl, "things.example.com")
     thing = {"apiVersion": "example.com/v2", "kind": "Thing"}
     metadata = {"name": "one", "namespace": "things", "labels": {"a": "b"}}
     uid = create(source, {**thing, "metadata": metadata})

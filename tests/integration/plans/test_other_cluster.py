@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.cli import InnerCli
 from tests.support.orchestrator.migration_source import kubernetes_source
+from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -48,6 +49,11 @@ def test_a_reader_gets_a_plan_and_learns_what_it_lacks(tmp_path: Path) -> None:
         cluster.kubectl("create clusterrole more --verb=list --resource=nodes,pods,secrets")
         cluster.kubectl(
             "create clusterrolebinding more --clusterrole=more --serviceaccount=default:reader"
+        )
+        rights = "auth can-i --list --as=system:serviceaccount:default:reader"
+        wait_until(
+            lambda: {"nodes", "deployments.apps"} <= set(cluster.kubectl(rights).split()),
+            "the authorizer has both roles",
         )
         done = cli(*plan, typed=CHANGES)
         assert done.returncode == HARM, done
