@@ -12,6 +12,7 @@ import pytest
 from playwright.sync_api import expect
 from tests.support.browser import browser
 from tests.support.cli import Cli
+from tests.support.orchestrator.crds import wait_until_established
 from tests.support.orchestrator.server import Orchestrator
 
 if TYPE_CHECKING:
@@ -463,7 +464,7 @@ def policy(server: Orchestrator) -> dict[str, object]:
     name = "policies.example.com"
     kind = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition"}
     create(server, {**kind, "metadata": {"name": name}, "spec": spec})
-    server.kubectl("wait", "--for=condition=Established", f"crd/{name}")
+    wait_until_established(server.kubectl, name)
     return {"apiVersion": "example.com/v1", "kind": "Policy"}
 
 

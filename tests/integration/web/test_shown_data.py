@@ -8,6 +8,7 @@ import pytest
 from playwright.sync_api import expect
 from tests.support.browser import browser
 from tests.support.cli import Cli
+from tests.support.orchestrator.crds import wait_until_established
 from tests.support.orchestrator.server import Orchestrator
 
 from decube.apiserver.tables.columns import human_duration
@@ -146,7 +147,7 @@ def define_kind(server: Orchestrator, page: Page, kind: str, **column_types: str
         metadata={"name": f"{plural}.example.com"},
         spec={"group": "example.com", "scope": "Cluster", "names": names, "versions": [version]},
     )
-    server.kubectl("wait", "--for=condition=Established", f"crd/{plural}.example.com")
+    wait_until_established(server.kubectl, f"{plural}.example.com")
     page.reload()
     return f"kubernetes/apis/example.com/v1/{plural}"
 
