@@ -127,6 +127,7 @@ def test_a_reboot_of_all_machines_switches_over(site: Site) -> None:
     machines, before = site.lab.machines, site.switches()
     wait_until_healthy(machines)
     for machine in machines:
+        machine.run("decube upgrade --trust-key none")
         machine.assert_reboots_only_itself("decube-updater")
     write_mark(site.laptop, "before the reboot")
     # In the background: a shutdown would stop `nsenter`, and then wait for it.
