@@ -18,7 +18,7 @@ from tests.support.cli import Cli
 from tests.support.network.prefix_proxy import prefix_proxy
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.tools import require
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.kit.net.addresses import parse_address
 
@@ -68,7 +68,8 @@ def protected(provider: OidcProvider, directory: Path) -> Iterator[Orchestrator]
         )
         assert cli("access", "init", "--user", "root", "--yes").returncode == 0
         assert cli("access", "grant", "view", "--group", "sso:developers").returncode == 0
-        assert cli("leases", "create", "worker-1", "--name", "leader").returncode == 0
+        # On a busy machine, a browser needs more than the default TTL to start and sign in.
+        assert cli("leases", "create", "worker-1", "--ttl", "1h").returncode == 0
         yield node
 
 
@@ -80,6 +81,7 @@ async def visiting(url: str, addresses: list[str]) -> AsyncIterator[Page]:
             executable_path=require("chromium"), args=CHROMIUM_OPTIONS
         )
         context = await browser.new_context(ignore_https_errors=True)
+        context.set_default_timeout(WAIT_S_MAX * 1000)
         page = await context.new_page()
         page.on("framenavigated", lambda frame: addresses.append(frame.url))
         await page.goto(url)

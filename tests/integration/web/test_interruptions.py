@@ -336,7 +336,7 @@ def test_a_limited_user_sees_changes_and_new_grants(
     tab.goto(f"http://{server.rest_address}/#/sign-in?back=%23/leases")
     with tab.expect_response(lambda response: "/leases?" in response.url and response.ok):
         sign_in(tab, token_of(server, name))
-    run(server, "leases", "create", f"holder-{name}", "--name", name)
+    run(server, "leases", "create", f"holder-{name}", "--name", name, "--ttl", "1h")
     tab.clock.fast_forward(5_000)
     tab.get_by_text(f"holder-{name}").wait_for()
 
