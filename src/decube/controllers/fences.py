@@ -46,6 +46,7 @@ from decube.kube.metadata import (
 )
 from decube.kube.node_affinity import RequiredNodeAffinityMatcher
 from decube.kube.nodes import is_simulated, ready_condition_status
+from decube.kube.placement.images import can_continue_on
 from decube.kube.pods import is_terminal, pods_using_claim
 from decube.kube.taints import is_out_of_service, taints_of, untolerated_blocking_taints
 from decube.model.reserved_keys import FENCES_KEY
@@ -210,7 +211,7 @@ def plan_evictions(ledger: Ledger, nodes: list[Node], snapshot: CacheSnapshot) -
                 has_grace = pod["metadata"].get("deletionGracePeriodSeconds") != 0
                 if has_grace and uid_of(pod) not in holding and ledger.barrier is None:
                     yield plan_delete(pod, grace_period_s=0)
-            elif _can_be_replaced(pod, nodes):
+            elif _can_be_replaced(pod, node, nodes):
                 message = f"The node {name_of(node)} is silent: the pod is cut off and replaced"
                 event = EventToRecord(
                     "SingletonFailover", message, is_warning=True, involved_object=pod
@@ -222,7 +223,7 @@ def _is_silent(node: Node) -> bool:
     return ready_condition_status(node) == "Unknown" and can_fence(node)
 
 
-def _can_be_replaced(pod: Pod, nodes: list[Node]) -> bool:
+def _can_be_replaced(pod: Pod, silent: Node, nodes: list[Node]) -> bool:
     owner, affinity = controller_of(pod), RequiredNodeAffinityMatcher(pod["spec"])
     if owner is None or owner["kind"] not in _REPLACING_OWNERS or is_terminal(pod):
         return False
@@ -230,5 +231,6 @@ def _can_be_replaced(pod: Pod, nodes: list[Node]) -> bool:
         ready_condition_status(node) == "True"
         and affinity.matches(name_of(node), labels_of(node))
         and not untolerated_blocking_taints(taints_of(node), pod["spec"].get("tolerations", ()))
+        and can_continue_on(pod, silent, node)
         for node in nodes
     )

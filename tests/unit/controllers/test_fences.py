@@ -86,10 +86,13 @@ class Servers:
         off: Json = {"spec": {"taints": [OUT_OF_SERVICE]}}
         await self.registry.update(NODES, ("", node), lambda old: old | off, WriteOptions())
 
-    async def add_singleton(self, name: str, node: str, value: str = "cron") -> FenceClaim:
+    async def add_singleton(
+        self, name: str, node: str, value: str = "cron", pull_policy: str = "Always"
+    ) -> FenceClaim:
         metadata = {"namespace": "shop", "name": name, "annotations": {SINGLETON: value}}
         metadata["ownerReferences"] = [OWNER | {"controller": True}]  # type: ignore[list-item]
-        spec = {"nodeName": node, "containers": [{"name": "main", "image": "cron"}]}
+        container = {"name": "main", "image": "cron", "imagePullPolicy": pull_policy}
+        spec = {"nodeName": node, "containers": [container]}
         pod = await self.create(PODS, {"metadata": metadata, "spec": spec})
         reference = PodReference("shop", name, pod["metadata"]["uid"])
         return FenceClaim(name, singleton_fence("shop", value), reference)
@@ -164,6 +167,16 @@ async def test_the_singleton_of_a_silent_node_is_succeeded_after_confirmation_an
         assert (await servers.claim("b", new)).state == "granted"
         with pytest.raises(StatusError, match="not found"):
             await servers.registry.get(PODS, "shop", "old")
+
+
+async def test_a_singleton_stays_if_no_other_node_can_get_its_image() -> None:
+    """It was stopped for a successor that could never start, although its node was only cut off."""
+    async with three_nodes() as servers:
+        await servers.claim("a", await servers.add_singleton("old", "a", pull_policy="Never"))
+        await servers.report("a", "Unknown")
+        await servers.lead(100)
+        pod = await servers.registry.get(PODS, "shop", "old")
+        assert "deletionTimestamp" not in pod["metadata"]
 
 
 async def test_only_a_person_can_stand_in_for_a_partner_that_is_silent_too() -> None:
