@@ -54,6 +54,7 @@ class ApplicationsNeeds:
     listers: CachedObjects
     kubeconfig: Path
     has_address_pool: bool
+    node_timeout_s: float
     find_namespace_uid: Callable[[str], Awaitable[str]]
     is_leader: Callable[[], bool]
     wait_until_ready: Callable[[], Awaitable[None]]

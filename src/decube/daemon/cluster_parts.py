@@ -88,6 +88,7 @@ def create_applications(
         wait_until_ready=control_plane.wait_until_ready,
         old_servers=partial(control_plane.servers.servers_without, "deployments"),
         has_address_pool=bool(node.settings.orchestrator.load_balancer_pool),
+        node_timeout_s=node.settings.orchestrator.node_timeout.seconds,
         servers=partial(_describe_servers, node, control_plane),
         simulate_scheduler=control_plane.simulate_scheduler,
         describe_copies=replicas.describe_copies,

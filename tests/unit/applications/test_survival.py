@@ -52,7 +52,7 @@ async def judge(
         now=datetime(2026, 1, 1, tzinfo=UTC),
     )
     pods = (pod for replicas in (*services, *others) for pod in replicas.pods)
-    inputs = {"simulation": simulation_of(*nodes, *pods)} | inputs
+    inputs = {"simulation": simulation_of(*nodes, *pods), "node_timeout_s": 40} | inputs
     by_name = {item["metadata"]["name"]: item for item in nodes}
     known = SurvivalInputs(observed=observed, replicas=services, nodes=by_name, **inputs)
     return await judge_survival(known, names_all_machines=names_all_machines)
@@ -277,6 +277,17 @@ async def test_a_copy_that_may_lose_nothing_does_not_take_over() -> None:
     database = service("db", "m1", volumes=WITH_CLAIM)
     survival = await judge(database, volumes={"data": Volume(strict, ON_M1)})
     assert worst(survival).startswith("fails: its copy waits for `decube volumes promote`")
+
+
+@pytest.mark.parametrize(("timeout_s", "expected"), [(40, "recovers"), (300, "fails")])
+async def test_without_witnesses_the_loss_of_a_copy_depends_on_the_node_timeout(
+    timeout_s: float, expected: str
+) -> None:
+    """The verdict assumed the default, and promised a failover that would wait for a person."""
+    database = service("db", "m1", volumes=WITH_CLAIM)
+    volumes = {"data": Volume(claim("Current"), ON_M1)}
+    survival = await judge(database, nodes=THREE[:2], volumes=volumes, node_timeout_s=timeout_s)
+    assert worst(survival).startswith(expected)
 
 
 @pytest.mark.parametrize(

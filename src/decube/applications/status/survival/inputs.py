@@ -42,6 +42,7 @@ class SurvivalInputs:
     observed: ObservedApplication
     replicas: Sequence[Replicas]
     nodes: Mapping[str, Node]
+    node_timeout_s: float
     unready_services: Collection[str] = ()
     essential_servers: Collection[str] = ()
     """The machines without any one of which the control plane stops."""

@@ -56,6 +56,7 @@ async def read_inputs(
         observed=observed,
         replicas=replicas,
         nodes=nodes,
+        node_timeout_s=needs.node_timeout_s,
         unready_services=[service.name for service in status.services if not service.is_ready],
         essential_servers={name for name in hosts if len(hosts) - hosts.count(name) < needed},
         servers_needed=needed,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from decube.applications.names import SERVICE_LABEL
 from decube.applications.status.types import Effect
@@ -17,8 +17,6 @@ if TYPE_CHECKING:
 
     from decube.applications.status.survival.inputs import SurvivalInputs, Volume
     from decube.kube.api import PodSpec
-
-_USUAL_TIMEOUT_S: Final = 40.0
 
 
 def volume_effects(inputs: SurvivalInputs, machine: str) -> Iterator[Effect]:
@@ -72,7 +70,7 @@ def node_of_copies(volumes: Sequence[Volume]) -> str:
 
 
 def _waits_for_person(volume: Volume, inputs: SurvivalInputs, machine: str) -> bool:
-    noticed_s = LOST_AFTER_S if inputs.has_witnesses(machine) else _USUAL_TIMEOUT_S
+    noticed_s = LOST_AFTER_S if inputs.has_witnesses(machine) else inputs.node_timeout_s
     return max_loss_s_of(volume.claim) < noticed_s + CUT_OFF_AFTER_S
 
 
