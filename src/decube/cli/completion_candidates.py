@@ -30,7 +30,8 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ResourceMapper
     from decube.client.kubernetes.kubeconfig import ClientConfig
 
-TIMEOUT_S: Final = 1.0
+TIMEOUT_S: Final = 4.0
+"""A distant or busy server needs more than a second. A stopped one refuses at once."""
 _ITEMS_MAX: Final = 1000
 _PAGE_ITEMS: Final = 500
 FLAGS: Final = frozenset(
