@@ -14,6 +14,7 @@ from tests.support.installation.bank import deploy_both, read_marks, wait_for_tr
 from tests.support.installation.cluster import install_cluster, wait_for, wait_until_healthy
 from tests.support.installation.laptop import Laptop
 from tests.support.installation.machines import Lab
+from tests.support.installation.upgrades import derive_release, pack_release
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -139,5 +140,22 @@ def test_a_reboot_of_all_machines_switches_over(site: Site) -> None:
         machine.boot()
     site.wait_for_marks("before the reboot")
     assert {found["kind"] for found in site.switches() if found not in before} == {"switchover"}
+    site.wait_for_copies()
+    wait_for_transfers(site.laptop)
+
+
+def test_an_upgrade_of_all_machines_loses_nothing(site: Site, release: Release) -> None:
+    machines, before = site.lab.machines, site.switches()
+    wait_until_healthy(machines)
+    machines[0].run("decube upgrade --create-key /root/admin.key")
+    public_key = machines[0].run("cat /root/admin.key.pub")
+    for machine in machines:
+        machine.path("/root/trusted.pub").write_text(public_key)
+        machine.run("decube upgrade --trust-key /root/trusted.pub")
+    archive = pack_release(derive_release(release, site.lab.media, 1))
+    write_mark(site.laptop, "before the upgrade")
+    machines[0].run(f"decube upgrade {archive} --all --sign-key /root/admin.key", timeout_s=1200)
+    site.wait_for_marks("before the upgrade")
+    assert "failover" not in {found["kind"] for found in site.switches() if found not in before}
     site.wait_for_copies()
     wait_for_transfers(site.laptop)

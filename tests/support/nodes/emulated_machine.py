@@ -15,6 +15,7 @@ import os
 import select
 import shlex
 import shutil
+import signal
 import subprocess
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -26,7 +27,7 @@ from tests.support.tools import require
 from tools.signals import restore_signals
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
 HOST_ADDRESS: Final = "172.31.0.1"
 """The address of `EmulatedMachine.network`, which is the machine's default gateway."""
@@ -77,6 +78,16 @@ class EmulatedMachine:
         self.run(shlex.join(["systemd-run", "--collect", *options, *map(str, command)]))
         return log
 
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Stop the machine for a block. Its disks then have what a power cut would leave."""
+        self._qemu.send_signal(signal.SIGSTOP)
+        try:
+            os.waitid(os.P_PID, self._qemu.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+            yield
+        finally:
+            self._qemu.send_signal(signal.SIGCONT)
+
     def _read_line(self, what: str, timeout_s: float) -> str:
         assert self._qemu.stdout is not None
         is_readable = select.select([self._qemu.stdout], [], [], timeout_s)[0]
@@ -86,8 +97,13 @@ class EmulatedMachine:
 
 
 @contextmanager
-def emulated_machine(directory: Path, memory_mib: int = 2048) -> Iterator[EmulatedMachine]:
-    """Boot a machine whose files are in `directory`, or skip the test."""
+def emulated_machine(
+    directory: Path, memory_mib: int = 2048, disks: Sequence[Path] = ()
+) -> Iterator[EmulatedMachine]:
+    """Boot a machine whose files are in `directory`, or skip the test.
+
+    The files `disks` become `/dev/vda` and so on, after `modprobe virtio_blk`.
+    """
     for tool in ("root", "qemu", "modprobe", "busybox", "ip", "systemd-analyze"):
         require(tool)
     kernel = require("Debian kernel").resolve()
@@ -102,7 +118,7 @@ def emulated_machine(directory: Path, memory_mib: int = 2048) -> Iterator[Emulat
                 ["ip", "-batch", "-"], input=f"{link}link set tap0 up\n", text=True, check=True
             )
             qemu = subprocess.Popen(
-                _qemu_command(directory, kernel, memory_mib),
+                [*_qemu_command(directory, kernel, memory_mib), *_disk_options(disks)],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 text=True,
@@ -132,6 +148,11 @@ def _qemu_command(directory: Path, kernel: Path, memory_mib: int) -> list[str]:
         *("-kernel", str(next(kernel.glob("boot/vmlinuz-*")))),
         *("-initrd", str(directory / "initramfs.cpio"), "-append", parameters),
     ]
+
+
+def _disk_options(disks: Sequence[Path]) -> Iterator[str]:
+    for disk in disks:
+        yield from ("-drive", f"file={disk},format=raw,if=virtio")
 
 
 def _write_initramfs(directory: Path, kernel: Path) -> None:

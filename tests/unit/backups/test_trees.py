@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import stat
+import zlib
 from contextlib import closing, suppress
 from random import Random  # noqa: TID251 - with a seed
 from typing import TYPE_CHECKING
@@ -58,10 +59,10 @@ def describe(top: Path) -> dict[str, object]:
     found, first_names = dict[str, object](), dict[int, str]()
     for path in sorted((top, *top.rglob("*"))):
         status, name = path.lstat(), str(path.relative_to(top))
-        content = path.read_bytes() if stat.S_ISREG(status.st_mode) else None
+        checksum = zlib.crc32(path.read_bytes()) if stat.S_ISREG(status.st_mode) else None
         target = path.readlink() if path.is_symlink() else None
         first_name = first_names.setdefault(status.st_ino, name)
-        found[name] = status.st_mode, status.st_mtime_ns, hash(content), target, first_name
+        found[name] = status.st_mode, status.st_mtime_ns, checksum, target, first_name
     return found
 
 
