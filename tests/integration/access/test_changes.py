@@ -132,14 +132,14 @@ def test_changed_credentials_get_the_right_response_at_once(tmp_path: Path) -> N
             assert admin("access", "init", "--yes").returncode == 0
             created = admin("access", "tokens", "create", "bob", "-o", "json").stdout
             token = json.loads(created)
-            certificate = ca.issue("eve", duration=timedelta(seconds=5))
+            ada = Caller(node, issuer.token(CLOCK.now()))
+            wait_until(lambda: ada.call() == 200, "the issuer's keys are known")
+            ada.responses.clear()
+            certificate = ca.issue("eve", duration=timedelta(seconds=12))
             [parsed] = read_certificates(certificate.cert_file.read_bytes())
             expires_at_s = parsed.not_valid_after_utc.timestamp()
 
             bob, eve = Caller(node, token["token"]), Caller(node, certificate=certificate)
-            ada = Caller(node, issuer.token(CLOCK.now()))
-            wait_until(lambda: ada.call() == 200, "the issuer's keys are known")
-            ada.responses.clear()
             with bob.running(), eve.running(), ada.running():
                 wait_until(lambda: len(bob.responses) > 10, "requests run")
                 issuer.rotate()

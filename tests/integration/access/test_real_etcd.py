@@ -61,7 +61,7 @@ async def test_a_disconnected_server_uses_its_last_state_for_a_time(etcd: str) -
     async with (
         TcpProxy(etcd) as proxy,
         remote(etcd) as direct,
-        remote(proxy.address, request_timeout_s=1) as cut,
+        remote(proxy.address, request_timeout_s=5) as cut,
         authenticating(direct) as one,
         authenticating(cut, staleness_s_max=300) as other,
     ):

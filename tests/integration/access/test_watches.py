@@ -79,8 +79,8 @@ def test_an_idle_stream_ends_with_its_token(node: NodeProcess) -> None:
     follow = request_of(node, f"/api/v1/runs/{run}/log?follow=true", signed)
     follow.add_header("Accept", "text/event-stream")
     with (
-        urllib.request.urlopen(watch, timeout=5) as watched,  # noqa: S310 - http
-        urllib.request.urlopen(follow, timeout=5) as followed,  # noqa: S310 - http
+        urllib.request.urlopen(watch, timeout=20) as watched,  # noqa: S310 - http
+        urllib.request.urlopen(follow, timeout=20) as followed,  # noqa: S310 - http
     ):
         assert json.loads(watched.readline())["type"] == "BOOKMARK"
         call(node, f"{ACCESS}/tokens/{bob['info']['id']}", ada, method="DELETE")

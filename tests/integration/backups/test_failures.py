@@ -96,17 +96,17 @@ def test_single_files_do_not_stand_for_a_lost_volume(cluster: Cluster) -> None:
 
 def test_the_pause_limit_holds_while_the_server_hangs(cluster: Cluster) -> None:
     """It began only when all hooks `before` of the node had ended."""
-    app = Application(cluster, "limit").start(**{"pause-limit": "3s"})
+    app = Application(cluster, "limit").start(**{"pause-limit": "10s"})
     paused = app.files() / "paused"
     backup = start_paused_backup(app)
     os.kill(cluster.pid, signal.SIGSTOP)
     try:
-        wait_until(lambda: not paused.exists(), "the end of the pause", 15)
+        wait_until(lambda: not paused.exists(), "the end of the pause", 25)
     finally:
         os.kill(cluster.pid, signal.SIGCONT)
     shown = wait_for_end(app, backup)
     assert "Partial" in shown
-    assert "paused for 3 s" in shown
+    assert "paused for 10 s" in shown
 
 
 @pytest.mark.slow

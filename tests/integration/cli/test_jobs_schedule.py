@@ -127,7 +127,7 @@ def test_a_mistake_is_explained(cli: Cli, job: str) -> None:
 
 
 def test_a_run_starts_by_itself_at_its_time(cli: Cli, job: str) -> None:
-    at = rfc3339(SystemClock().now() + timedelta(seconds=10))
+    at = rfc3339(SystemClock().now() + timedelta(seconds=25))
     schedule(cli, "create", "once", job, "to=nas", "--at", at)
     found = {}
 

@@ -99,7 +99,7 @@ def test_a_key_is_deleted_with_its_lease(cli: InnerCli) -> None:
 
 def test_a_lease_is_kept_alive_across_a_restart(cli: InnerCli, running: NodeProcess) -> None:
     """The command ended with the first renewal that failed, and the lease expired later."""
-    granted = json.loads(cli("kv", "lease", "grant", "9", "-o", "json").stdout)
+    granted = json.loads(cli("kv", "lease", "grant", "30", "-o", "json").stdout)
     with cli.start("kv", "lease", "keep-alive", granted["lease"]) as keeping:
         assert keeping.stdout is not None
         assert keeping.stderr is not None

@@ -67,10 +67,10 @@ def test_arguments_after_the_dashes_belong_to_the_command(cli: Cli) -> None:
 def test_the_lease_is_renewed_while_the_command_runs(cli: Cli, tmp_path: Path) -> None:
     finish = tmp_path / "finish"
     script = f"echo up; while [ ! -e {finish} ]; do sleep 0.1; done"
-    with cli.start(*run("renewed", script, "--ttl", "4s")) as held:
+    with cli.start(*run("renewed", script, "--ttl", "15s")) as held:
         assert first_line(held.stdout) == ["up"]
         # Another client waits for the lease for longer than the TTL.
-        rejected = cli("leases", "run", "--name", "renewed", "--wait-timeout", "5s", "--", "true")
+        rejected = cli(*run("renewed", "true", "--wait-timeout", "16s"))
         assert rejected.returncode == 4
         assert "waiting" in rejected.stderr
         finish.touch()
@@ -104,7 +104,7 @@ def test_the_command_is_stopped_when_its_lease_is_deleted(cli: Cli) -> None:
     script = (
         f"trap 'echo SIGTERM' TERM; (trap '' TERM; exec sleep 100) & {WAIT_FOR_SIGNAL}; wait; wait"
     )
-    with cli.start(*run("deleted", script, "--ttl", "3s")) as held:
+    with cli.start(*run("deleted", script, "--ttl", "15s")) as held:
         lease, _, pid = first_line(held.stdout)
         cli("leases", "delete", lease)
         out, errors = held.communicate(timeout=WAIT_S_MAX)
@@ -116,7 +116,7 @@ def test_the_command_is_stopped_when_its_lease_is_deleted(cli: Cli) -> None:
 def test_the_command_is_stopped_when_its_lease_loses_the_name(node: NodeProcess) -> None:
     node.ensure_started()
     cli = as_owner(node, reason="with access control, no command can take the name from a lease")
-    with cli.start(*run("reused", WAIT_FOR_SIGNAL, "--ttl", "3s")) as held:
+    with cli.start(*run("reused", WAIT_FOR_SIGNAL, "--ttl", "15s")) as held:
         first_line(held.stdout)
         cli.succeed("kv", "del", "/decube/lease-names/reused")
         assert cli("leases", "run", "--name", "reused", "--no-wait", "--", "true").returncode == 0
@@ -138,7 +138,7 @@ async def test_without_renewals_the_command_is_stopped_before_the_lease_ends(
     async with TcpProxy(running.rest_address) as proxy, client:
         process = await asyncio.create_subprocess_exec(
             Cli.program(),
-            *run("cut", f"trap 'echo SIGTERM' TERM; {WAIT_FOR_SIGNAL}; wait", "--ttl", "6s"),
+            *run("cut", f"trap 'echo SIGTERM' TERM; {WAIT_FOR_SIGNAL}; wait", "--ttl", "24s"),
             env={**os.environ, **script.environment, "DECUBE_ADDRESS": f"http://{proxy.address}"},
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.PIPE,

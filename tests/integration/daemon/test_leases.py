@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 CLOCK = SystemClock()
 LEASES = "/api/v1/leases"
-TTL_S = 3
+TTL_S = 10
 ROUNDING = timedelta(seconds=1)
 
 

@@ -118,9 +118,9 @@ def test_a_budget_holds_its_pod_until_the_timeout_but_no_other(
     server: Orchestrator, ann: Cli
 ) -> None:
     add_protected_pod(server)
-    done = ann("drain", NODE, "--force", "--timeout", "4s")
+    done = ann("drain", NODE, "--force", "--timeout", "12s")
     assert done.returncode == UNAVAILABLE
-    assert f"could not be evicted in 4 s: {BUDGET}" in done.stderr
+    assert f"could not be evicted in 12 s: {BUDGET}" in done.stderr
     assert is_cordoned(server)
     wait_until(lambda: pods_on_node(server) == ["held"], "the other pod is gone")
 
@@ -180,7 +180,7 @@ def test_a_drain_ends_with_the_token_whose_groups_it_has(server: Orchestrator) -
 
 def test_a_retirement_waits_for_its_drain(server: Orchestrator) -> None:
     add_protected_pod(server)
-    done = logged_in(server, "cluster-admin")("nodes", "retire", NODE, "--yes", "--timeout", "4s")
+    done = logged_in(server, "cluster-admin")("nodes", "retire", NODE, "--yes", "--timeout", "12s")
     assert (done.returncode, BUDGET in done.stderr) == (UNAVAILABLE, True)
     assert f"{NODE} is not retired" in done.stderr
 

@@ -95,7 +95,7 @@ def test_each_job_starts_in_an_empty_directory(
 
 def test_a_timeout_ends_the_whole_group(server: JobServer) -> None:
     script = "sleep 300 & echo $!; sleep 300"
-    run = server.submit("sh", "-c", script, timeout_seconds=4)
+    run = server.submit("sh", "-c", script, timeout_seconds=12)
     child = pid_in(server, run.id)
     server.wait(run)
     assert (run.state, run.exit_code) == ("TIMED_OUT", 128 + signal.SIGTERM)

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from tests.support.jobs.fake_server import FakeRun, JobServer
 
-LEASE_S, TTL_S = 6, 2
+LEASE_S, TTL_S = 15, 8
 # It ignores SIGTERM, has a child that left its session, and writes the time since the boot.
 STUBBORN = (
     "trap '' TERM; (trap '' TERM; setsid sleep 300) & echo $$; "

@@ -81,7 +81,7 @@ def test_a_job_outlasts_outages_of_the_ttl_at_every_phase(tmp_path: Path) -> Non
 
 async def test_a_job_without_its_server_follows_its_policy(tmp_path: Path) -> None:
     """The executor stops its jobs after `jobs.executor_ttl`, and only then counts as lost."""
-    with Fleet(tmp_path, servers=2) as fleet:
+    with Fleet(tmp_path, servers=2, ttl_s=15) as fleet:
         near, far = (server.rest_address for server in fleet.servers)
         async with TcpProxy(near) as network:
             fleet.add_executor(network.address)

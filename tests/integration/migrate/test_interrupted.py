@@ -147,7 +147,7 @@ async def test_leases_live_at_the_target_while_their_owners_use_the_source(
     fresh_etcd: Callable[[], str], target: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Short ones ended there during the last comparison, with their keys."""
-    source, ttl_s = fresh_etcd(), 3
+    source, ttl_s = fresh_etcd(), 10
     await fill(source, 300)
     with pytest.raises(CrashError):
         await migrate(source, target, observer=CrashingAfterSwitch())

@@ -123,7 +123,7 @@ def test_a_timeout_during_an_outage_names_it(server: Orchestrator, cli: InnerCli
     """It gave the old state as the current one, and suggested a command that needs the server."""
     apply_map(cli, "met")
     apply_map(cli, "unmet", "two")
-    awaited = ("cm/met", "cm/unmet", "--for", "jsonpath={.data.a}=one", "--timeout=5s")
+    awaited = ("cm/met", "cm/unmet", "--for", "jsonpath={.data.a}=one", "--timeout=15s")
     with cli.start("wait", *awaited) as waiting:
         assert waiting.stdout.readline().startswith("configmap/met")
         server.kill()

@@ -17,13 +17,20 @@ NODE = {
     "apiVersion": "v1",
     "kind": "Node",
     "metadata": {"name": "node-1"},
-    "status": {"allocatable": {"cpu": "2", "memory": "4Gi", "pods": "10"}},
+    "status": {
+        "allocatable": {"cpu": "2", "memory": "4Gi", "pods": "10"},
+        "conditions": [
+            {"type": "Ready", "status": "True", "lastHeartbeatTime": "2026-01-01T00:00:00Z"}
+        ],
+    },
 }
 
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
-    with Orchestrator(tmp_path_factory.mktemp("orchestrator")) as opened:
+    directory = tmp_path_factory.mktemp("orchestrator")
+    # The node sends no heartbeats.
+    with Orchestrator(directory, DECUBE_ORCHESTRATOR_NODE_TIMEOUT="1h") as opened:
         opened.ensure_started()
         opened.kubectl("create", "-f", "-", given=json.dumps(NODE))
         yield opened

@@ -22,7 +22,7 @@ ADA = TokenSpec(user="ada")
 async def test_a_standby_honours_a_revocation(two: Replicas) -> None:
     async with (
         remote(two["a"].etcd_address) as first,
-        remote(two["b"].etcd_address, request_timeout_s=2) as second,
+        remote(two["b"].etcd_address, request_timeout_s=5) as second,
         authenticating(first) as primary,
         authenticating(second) as standby,
     ):

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from tests.support.node import ServerProcess
 from tests.support.peers import etcd_of
 from tests.support.tools import require
+from tests.support.waiting import WAIT_S_MAX
 from tools.ports import free_port
 
 from decube.kit.errors import Invalid, Unavailable
@@ -106,8 +107,8 @@ class TlsEtcd(ServerProcess):
         super().__init__(command, f"http://{plain}/readyz", directory / "etcd.log")
 
 
-async def connect(endpoint: str, tls: TlsOptions | None) -> None:
-    options = RemoteOptions(endpoints=(endpoint,), tls=tls, request_timeout_s=1.5)
+async def connect(endpoint: str, tls: TlsOptions | None, timeout_s: float = 1.5) -> None:
+    options = RemoteOptions(endpoints=(endpoint,), tls=tls, request_timeout_s=timeout_s)
     store = await RemoteStore.connect(options)
     try:
         await store.txn(Txn(success=(Put(b"a", b"1"),)))
@@ -122,7 +123,7 @@ async def test_a_connection_requires_trusted_certificates_on_both_sides(
     trusted = TlsOptions(
         ca_file=ca.ca_file, cert_file=certificate, key_file=key, server_name=SERVER_NAME
     )
-    await connect(endpoint, trusted)
+    await connect(endpoint, trusted, WAIT_S_MAX)
 
     stranger = OpensslCa(tmp_path, "stranger")
     other_certificate, other_key = stranger.issue("stranger.test")

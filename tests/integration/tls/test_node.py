@@ -222,8 +222,8 @@ def test_etcdctl_and_the_etcd_port_trust_only_their_ca(
         return done.returncode == 0
 
     alice = ca.issue("alice")
-    assert gets(ca.ca_file, alice)
-    assert gets(ca.ca_file, alice, "localhost")
+    wait_until(lambda: gets(ca.ca_file, alice), "it is accepted at the address")
+    wait_until(lambda: gets(ca.ca_file, alice, "localhost"), "it is accepted at the name")
     assert not gets(ca.ca_file, None)
     assert not gets(ca.ca_file, stranger.issue("mallory"))
     assert not gets(ca.ca_file, ca.expired())

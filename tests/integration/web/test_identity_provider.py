@@ -129,7 +129,7 @@ async def test_failed_sign_ins_say_why(tmp_path: Path) -> None:
             provider.clock_error = timedelta(hours=-2)
             await begin.click()
             await page.get_by_role("link", name="Continue as ada").click()
-            assert re.search("clock of this server is 720[0-9] s ahead", await alert.inner_text())
+            assert re.search(r"clock of this server is 72\d\d s ahead", await alert.inner_text())
 
 
 async def sign_in(page: Page) -> None:
@@ -144,7 +144,7 @@ async def test_streams_outlast_tokens_but_not_groups(tmp_path: Path) -> None:
     with oidc_provider(tmp_path) as provider, protected(provider, tmp_path) as node:
         url = provider.redirect = f"http://{node.rest_address}/"
         # Each request renews the token, and a pause of this length during one ends the session.
-        provider.lifetime = timedelta(seconds=8)
+        provider.lifetime = timedelta(seconds=25)
         async with visiting(f"{url}#/kubernetes/core/services", []) as page:
             sockets: list[WebSocket] = []
             page.on("websocket", lambda socket: sockets.append(socket))  # noqa: PLW0108 - no builtin

@@ -14,6 +14,7 @@ from playwright.sync_api import expect
 from tests.support.browser import browser, visit
 from tests.support.cli import InnerCli
 from tests.support.node import NodeProcess
+from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -86,13 +87,13 @@ def test_a_reader_navigates_searches_and_copies_without_another_host(node: NodeP
         page.wait_for_url("**/manual/doctor.html")
 
         page.locator("article").get_by_title("Copy to clipboard").first.click()
-        page.get_by_text("Copied to clipboard").wait_for()
-        assert page.evaluate("navigator.clipboard.readText()").startswith("sudo decube doctor\n")
+        clipboard = partial(page.evaluate, "navigator.clipboard.readText()")
+        wait_until(lambda: clipboard().startswith("sudo decube doctor\n"), "it is copied")
 
         page.goto(f"http://{node.rest_address}/manual/api.html")
         page.locator(".highlight:has(.gp):has(.go)").get_by_title("Copy to clipboard").first.click()
-        page.get_by_text("Copied to clipboard").wait_for()
-        assert not page.evaluate("navigator.clipboard.readText()").startswith("$")
+        wait_until(lambda: "decube doctor" not in clipboard(), "it is copied")
+        assert not clipboard().startswith("$")
 
         light = background(page)
         page.get_by_title("Switch to dark mode").click()

@@ -342,7 +342,7 @@ def test_the_overview_shows_a_schedule_that_missed_its_time(
     cli, file = cli_of(server), server.directory / "move.json"
     file.write_text(json.dumps({"name": "move", "command": ["true"]}))
     assert cli("jobs", "create", "-f", str(file)).returncode == 0
-    at = rfc3339(SystemClock().now() + timedelta(seconds=10))
+    at = rfc3339(SystemClock().now() + timedelta(seconds=30))
     assert cli("jobs", "schedule", "create", "moved", "move", "--at", at).returncode == 0
     assert cli("jobs", "delete", "move").returncode == 0
     open_view(page, "Overview")

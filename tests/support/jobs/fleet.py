@@ -109,7 +109,8 @@ class Fleet:
         start, end = (base64.b64encode(key).decode() for key in (_SLOTS, _SLOTS[:-1] + b"0"))
         body = {"key": start, "range_end": end, "count_only": True}
         url = f"http://{self.etcd.etcd_address}/v3/kv/range"
-        return int(httpx2.post(url, json=body, verify=NO_CAS).json().get("count", 0))
+        response = httpx2.post(url, json=body, verify=NO_CAS, timeout=WAIT_S_MAX)
+        return int(response.json().get("count", 0))
 
     def run(self, run_id: str) -> dict[str, Any]:
         """Return a run."""

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import httpx2
 from tests.support.tools import require
+from tests.support.waiting import WAIT_S_MAX
 from tools.ports import free_port
 from tools.servers import DECUBE, NodeProcess
 
@@ -67,7 +68,7 @@ class Orchestrator(NodeProcess):
     def get_from_rest_port(self, path: str) -> httpx2.Response:
         """Send a request, without the cost of loading the system's CAs."""
         no_cas = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        return httpx2.get(f"http://{self.rest_address}{path}", verify=no_cas)
+        return httpx2.get(f"http://{self.rest_address}{path}", verify=no_cas, timeout=WAIT_S_MAX)
 
     def client_environment(self) -> dict[str, str]:
         """Return what a client needs to use this server as its administrator."""
