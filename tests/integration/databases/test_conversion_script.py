@@ -63,10 +63,10 @@ class Files:
     def query(self, sql: str) -> str:
         return self.run("gosu postgres postgres --single -c exit_on_error=on postgres", sql)
 
-    def convert(self, mode: str) -> subprocess.CompletedProcess[str]:
+    def convert(self, mode: str, data: str = "$PGDATA") -> subprocess.CompletedProcess[str]:
         # Only a container has that device, and a flush of the host's file system can take long.
         script = _SCRIPT.read_text().replace("/dev/termination-log", "/dev/null")
-        return self.attempt(f"sh -s {mode}", script.replace("sync -f", "ls"))
+        return self.attempt(f"PGDATA={data} sh -s {mode}", script.replace("sync -f", "ls"))
 
 
 @pytest.fixture
@@ -80,7 +80,7 @@ def test_the_data_and_the_settings_survive_both_directions(files: Files) -> None
     files.query("ALTER SYSTEM SET work_mem = '7MB'")
     files.query("ALTER ROLE postgres SET synchronous_commit = remote_apply")
     settings = files.run("cat data/*.conf")
-    assert (done := files.convert("replicate")).returncode == 0, done.stderr
+    assert (done := files.convert("replicate", "$PGDATA/")).returncode == 0, done.stderr
     files.run("rm -r data")
     assert (done := files.convert("unreplicate")).returncode == 0, done.stderr
     assert files.run("cat data/*.conf").split() == settings.split()
@@ -104,3 +104,11 @@ def test_stored_settings_that_would_lose_commits_stop_the_conversion(
     done = files.convert("replicate")
     assert done.returncode != 0
     assert message in done.stderr
+
+
+def test_a_used_volume_without_a_database_gets_no_empty_one(files: Files) -> None:
+    """With a new PGDATA, an empty database replaced the one in the image's own volume."""
+    files.run("rm -r data/*")
+    done = files.convert("replicate")
+    assert done.returncode != 0
+    assert "the volume has no database" in done.stderr

@@ -119,12 +119,18 @@ def test_a_database_is_converted_with_its_data_in_both_directions(shop: Shop) ->
     wait_until(lambda: "data" not in shop.objects("pvc"), "the old data are gone", WAIT_S_MAX)
     assert "/data " in shop.run("volumes list --deleted")
     order(shop, "c")
+    shop.run("volumes undelete data")
+    shop.wait_for("both the volume data and the instances")
+    assert "both the volume data" in shop.try_deploy(SINGLE).stderr
+    shop.run("delete pvc data")
+    shop.run("apps scale --name shop db=0")
 
     assert "starts empty" not in shop.deploy(SINGLE)
     assert shop.query(ORDERS) == "a b c"
     assert shop.query("SELECT count(*) FROM pg_replication_slots") == "0"
     order(shop, "d")
     wait_until(lambda: "db-pg-1" not in shop.objects("pvc"), "the instances are gone", WAIT_S_MAX)
+    assert "decube.io/postgres-stopped" not in shop.run("get deployment/db -o json")
 
 
 def test_a_backup_is_verified_and_restored_in_place_and_as_a_copy(shop: Shop) -> None:

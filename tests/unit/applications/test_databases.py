@@ -22,6 +22,7 @@ from decube.kit.errors import Conflict, Invalid
 from decube.kube.addons.manifests import read_addon
 from decube.kube.databases.instances import ROLE_LABEL, STAGE_ANNOTATION
 from decube.kube.databases.replicated import STATUS_ANNOTATION, DatabaseSpec, spec_of
+from decube.kube.deleted_volumes.deletions import new_claim_deletion
 from decube.kube.metadata import name_of
 
 Json = dict[str, Any]
@@ -149,6 +150,7 @@ def test_the_cluster_has_the_image_and_the_settings_of_the_service() -> None:
         ({"command": ["-c", "synchronous_commit=off"]}, "needs synchronous_commit=on or"),
         ({"command": ["-c", "hba_file=/x"]}, "sets hba_file itself"),
         ({"environment": {"PGPORT": "1"}}, "environment.PGPORT"),
+        ({"user": "1000:1000"}, "db.user: a replicated database runs as the image's own"),
     ],
 )
 def test_what_a_cluster_cannot_do_is_an_error(change: Json, message: str) -> None:
@@ -182,6 +184,7 @@ def test_only_a_new_database_needs_three_machines() -> None:
     [
         ("", None, ["create db-pg-1"], []),
         ("", "incomplete", ["create replicate"], ["delete db-pg-1"]),
+        ("unused", "incomplete", ["create create"], ["delete db-pg-1"]),
         ("outdated", "incomplete", ["patch db-pg-1 None"], ["patch db-pg-1 None"]),
         ("outdated", "", ["start db-pg"], ["delete data"]),
         ("unused", "", ["start db-pg"], ["patch data incomplete"]),
@@ -224,6 +227,65 @@ def test_a_database_whose_claims_were_deleted_does_not_start_empty() -> None:
     earlier = '{"state": "Stopped", "detail": "", "has_data": true}'
     observed.deployment["metadata"]["annotations"][STATUS_ANNOTATION] = earlier
     assert not plan_database(observed).steps
+
+
+def test_a_conversion_deletes_no_other_volume_of_the_service() -> None:
+    """One that was undone deleted all volumes of the earlier file, such as one with dumps."""
+    volumes = {"data": claim("data", "outdated"), "dumps": claim("dumps")}
+    for observed in (without_cluster(claim("db-pg-1"), is_single=True), running("1", "2", "3")):
+        assert steps_of(plan_database(replace(observed, volumes=volumes))) == ["delete data"]
+
+
+@pytest.mark.parametrize("is_single", [False, True])
+def test_standbys_are_kept_if_the_files_of_the_primary_are_gone(*, is_single: bool) -> None:
+    """A start deleted the last two copies."""
+    observed = without_cluster(claim("db-pg-1"), claim("db-pg-2"), is_single=is_single)
+    status, steps = plan_database(replace(observed, missing=["db-pg-1"]))
+    assert status is not None
+    assert (status.detail, steps) == ("the files of db-pg-1 are gone", ())
+
+
+def test_an_undeleted_volume_stays_and_is_reported_before_the_database_stops() -> None:
+    """It was deleted again. Without its mark, it let a conversion and its rollback fail."""
+    outdated: Any = claim("data", "outdated")
+    assert STAGE_ANNOTATION not in new_claim_deletion(outdated, "", []).annotations
+    observed = replace(running("1", "2", "3"), volumes={"data": claim("data")})
+    status, steps = plan_database(observed)
+    assert status is not None
+    assert (status.state, "both the volume data" in status.detail, steps) == ("Degraded", True, [])
+    single, stored = list(objects(db=SINGLE).values()), {"deployment/db": database()[0]}
+    with pytest.raises(Conflict, match="both the volume data"):
+        require_usable_data(single, stored, [*observed.claims, claim("data")])
+    require_usable_data(single, stored, [*observed.claims, claim("data", is_bound=False)])
+    with pytest.raises(Conflict, match="both the volume data"):
+        require_usable_data([database()[0]], objects(db=SINGLE), [claim("db-pg-1"), claim("data")])
+
+
+@pytest.mark.parametrize(("is_cloning", "state"), [(False, "Starting"), (True, "Copying")])
+def test_the_time_of_a_clone_does_not_count_against_a_deployment(
+    *, is_cloning: bool, state: str
+) -> None:
+    """A large database was converted back while its standbys were being cloned."""
+    observed = replace(running("1", "2", "3", absent_s=1), is_cloning=is_cloning)
+    assert observed.deployment is not None
+    del observed.deployment["metadata"]["annotations"][STATUS_ANNOTATION]
+    status, _ = plan_database(observed)
+    assert status is not None
+    assert status.state == state
+
+
+def test_a_failed_init_script_is_reported_without_its_statement() -> None:
+    """The status had the password in it."""
+    observed = without_cluster(claim("db-pg-1", "incomplete"))
+    (job,) = (step.obj for step in plan_database(observed).steps)
+    error = 'psql:/docker-entrypoint-initdb.d/1.sql:1: ERROR:  role "ada" already exists'
+    message = f"[9] STATEMENT:  CREATE USER ada\n\tPASSWORD 'hunter2';\n{error}\n"
+    ended = {"state": {"terminated": {"exitCode": 1, "message": message}}}
+    metadata = {"name": "job", "labels": {"batch.kubernetes.io/job-name": name_of(job)}}
+    pod = {"metadata": metadata, "spec": {}, "status": {"containerStatuses": [ended]}}
+    status, _ = plan_database(replace(observed, jobs=[job], pods=[pod]))
+    assert status is not None
+    assert status.detail == f"creating the database has failed: {error}"
 
 
 def test_a_deleted_cluster_releases_its_claims_and_names_the_last_primary() -> None:

@@ -27,23 +27,29 @@ from decube.kube.databases.replicated import (
     CLUSTER_SUFFIX,
     DATABASE_LABEL,
     STATUS_ANNOTATION,
+    STOPPED_ANNOTATION,
     DatabaseStatus,
     digest_of,
     is_replicated_database,
     last_status_of,
 )
-from decube.kube.local_volumes import node_name_of_local_volume
+from decube.kube.local_volumes import (
+    VolumeDirectoryState,
+    node_name_of_local_volume,
+    volume_directory_state,
+)
 from decube.kube.metadata import annotations_of, labels_of, name_of, uid_of
 from decube.kube.nodes import is_node_unreachable
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Sequence
 
     from decube.applications.databases.observed import Step
     from decube.applications.needs import ApplicationsNeeds
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.resource import Object
     from decube.kit.clock import Clock
+    from decube.kube.api import PersistentVolume
     from decube.kube.kinds import ResourceKind
 
 _BUSY_POLL_S: Final = 0.5
@@ -51,6 +57,7 @@ _POLL_S: Final = 3.0
 _PRIMARY_TIMEOUT_S: Final = 5.0
 _STREAMING_AGE_S_MAX: Final = 20.0
 """For this long, the last response stands for a primary that is too busy to give another."""
+_MISSING: Final = VolumeDirectoryState.MISSING
 _LABELS: Final = frozenset((DATABASE_LABEL,))
 _KINDS: Final = (kinds.DEPLOYMENTS, kinds.PERSISTENT_VOLUME_CLAIMS, kinds.JOBS, kinds.PODS)
 _RESOURCES: Final = RESOURCES | {"Pod": PODS, "Cluster": CLUSTERS}
@@ -62,8 +69,8 @@ class DatabaseController:
     def __init__(self, needs: ApplicationsNeeds, clock: Clock, namespace: str, name: str) -> None:
         self._needs, self._caches, self._clock = needs, needs.listers, clock
         self._namespace, self._name = namespace, name
-        self._streaming: tuple[str, float, Collection[str]] = ("", 0.0, ())
-        """The last response of a primary: its name, the time, and its standbys."""
+        self._response = "", 0.0, _InstanceStatus()
+        """The last response of a primary, after its name and the time."""
         self._absent_since_s: dict[str, float] = {}
         self._unreachable_since_s: dict[str, float] = {}
 
@@ -123,7 +130,10 @@ class DatabaseController:
             now = f"{self._clock.now():%Y-%m-%dT%H:%M:%SZ}"
             text = msgspec.json.encode(replace(status, since=status.since or now)).decode()
         if text != annotations_of(deployment).get(STATUS_ANNOTATION):
-            metadata = {"uid": uid_of(deployment), "annotations": {STATUS_ANNOTATION: text}}
+            annotations = {STATUS_ANNOTATION: text}
+            if not is_replicated_database(deployment):
+                annotations[STOPPED_ANNOTATION] = None  # It would stop the next conversion.
+            metadata = {"uid": uid_of(deployment), "annotations": annotations}
             key = self._namespace, name_of(deployment)
             await admin.patch(RESOURCES["Deployment"], *key, {"metadata": metadata})
 
@@ -141,10 +151,12 @@ class DatabaseController:
             names = {*volumes, *map(name_of, claims)}
             everyone: Any = await self._caches.list_objects(kinds.PODS, self._namespace)
             pods += [pod for pod in everyone if names & claims_of(pod) and pod not in pods]
-        primary, asked_s, standbys = self._streaming
+        primary, asked_s, response = self._response
+        standbys = [s.application_name for s in response.replication_info or () if s.is_current]
         is_fresh = self._clock.monotonic_s() - asked_s < _STREAMING_AGE_S_MAX
         is_known = bool(is_fresh and primary and primary == serving_primary_of(cluster))
         nodes = {name_of(node): node for node in await self._caches.list_objects(kinds.NODES)}
+        bound = await self._read_bound_volumes(claims)
         return ObservedDatabase(
             name=self._name,
             namespace_uid=await self._needs.find_namespace_uid(self._namespace),
@@ -156,7 +168,9 @@ class DatabaseController:
             pods=pods,
             nodes=nodes,
             unreachable_s=self._measure_silence(nodes),
-            nodes_of_claims=await self._find_nodes(claims),
+            nodes_of_claims={name: node_name_of_local_volume(pv) for name, pv in bound.items()},
+            missing=[name for name, pv in bound.items() if volume_directory_state(pv) == _MISSING],
+            is_cloning=is_known and bool(response.pg_stat_basebackups_info),
             streaming=standbys if is_known else None,
             absent_s=self._measure_absence(claims if is_known else (), {primary, *standbys}),
         )
@@ -175,8 +189,7 @@ class DatabaseController:
         with suppress(DecubeError, TimeoutError, ValueError):
             async with asyncio.timeout(_PRIMARY_TIMEOUT_S):
                 status = msgspec.convert(await admin.call("GET", path), _InstanceStatus)
-            standbys = [s.application_name for s in status.replication_info or () if s.is_current]
-            self._streaming = (primary, self._clock.monotonic_s(), standbys)
+            self._response = primary, self._clock.monotonic_s(), status
 
     def _measure_absence(self, claims: Sequence[Object], present: set[str]) -> dict[str, float]:
         now_s, earlier = self._clock.monotonic_s(), self._absent_since_s
@@ -200,13 +213,13 @@ class DatabaseController:
                 volumes[name] = claim
         return volumes
 
-    async def _find_nodes(self, claims: Sequence[Object]) -> dict[str, str]:
-        nodes = {}
+    async def _read_bound_volumes(self, claims: Sequence[Object]) -> dict[str, PersistentVolume]:
+        volumes = {}
         for claim in filter(has_files, claims):
             key = kinds.PERSISTENT_VOLUMES, "", claim["spec"]["volumeName"]
             if volume := await self._caches.get_from_cache_or_store(*key):
-                nodes[name_of(claim)] = node_name_of_local_volume(volume)
-        return nodes
+                volumes[name_of(claim)] = volume
+        return volumes
 
     async def _get(self, kind: ResourceKind, name: str) -> Object | None:
         found: Object | None = await self._caches.get_from_cache_or_store(
@@ -230,6 +243,7 @@ class _Standby(msgspec.Struct, rename="camel"):
 
 class _InstanceStatus(msgspec.Struct, rename="camel"):
     replication_info: list[_Standby] | None = None
+    pg_stat_basebackups_info: list[object] | None = None
 
 
 def _is_idle(observed: ObservedDatabase) -> bool:

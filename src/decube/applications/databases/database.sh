@@ -1,9 +1,10 @@
-# Runs in the service's own image: one of the last four functions, followed by settings.
+# Runs in the service's own image: one of the last five functions, followed by settings.
 #
 # $PGDATA is in the service's volume, which is mounted at $VOLUME. $INSTANCE is the data directory
 # in the volume of an instance. No server runs on either. The source of a copy is only read, and
 # its target is incomplete, so each attempt starts anew.
 set -eu
+PGDATA=$(printf %s "$PGDATA" | sed 's,//*,/,g; s,/$,,')
 
 fail() { echo "$*" | tee /dev/termination-log >&2; exit 1; }
 
@@ -71,11 +72,18 @@ check() {
   as_postgres postgres -C port -D /tmp -c config_file=/dev/null "$@" >/dev/null
 }
 
+create() {
+  check "$@"
+  initialize "$@"
+  replicate "$@"
+}
+
 replicate() {
   check "$@"
+  [ -s "$PGDATA/PG_VERSION" ] ||
+    fail "the volume has no database in $PGDATA: first deploy this file without replicated"
   other=$(find "$VOLUME" \( -path "$PGDATA" -o -name '.*' \) -prune -o -type f -print | head -n 1)
   [ -z "$other" ] || fail "the volume has files outside of $PGDATA, such as $other: move them away"
-  [ -s "$PGDATA/PG_VERSION" ] || initialize "$@"
   require_movable "$PGDATA"
   copy "$PGDATA" "$INSTANCE"
   cd "$INSTANCE"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from decube.applications.compose.databases.translation import format_of
-from decube.applications.databases.observed import usable_nodes
+from decube.applications.databases.observed import has_files, usable_nodes
 from decube.applications.names import WORKLOAD_KINDS, reference_of
 from decube.applications.objects import claims_of
 from decube.kit.errors import Conflict, Invalid
@@ -50,9 +50,21 @@ def require_usable_data(
             raise Invalid(f"{reference_of(workload)} is a malformed database", field="objects")
         if name in data:
             _require_format(workload, annotations_of(data[name]).get(FORMAT_ANNOTATION, ""))
+            if is_replicated_database(stored.get(reference_of(workload), {})) != bool(spec):
+                _require_free_volume(data[name], claims)
         elif spec:
             for old in (obj for obj in stored.values() if not is_replicated_database(obj)):
                 _require_only_conversion(old, workload, spec.volume)
+
+
+def explain_two_databases(volume: str, instance: Object) -> tuple[str, str]:
+    """Return the detail and the next step if both forms have files, and neither is outdated."""
+    option = f"-n {instance['metadata']['namespace']}"
+    step = (
+        f"delete the one that you do not want: `decube delete pvc {volume} {option}`, or "
+        f"`decube delete pvc -l decube.io/postgres={database_of(instance)} {option}`"
+    )
+    return f"both the volume {volume} and the instances have a database", step
 
 
 def require_machines(objects: Sequence[Object], claims: Sequence[Object], nodes: Any) -> None:  # noqa: ANN401 - typed or not
@@ -80,6 +92,14 @@ def _require_same_service(workload: Object, service: str, claim: Object, mounted
         f"data, remove the service, and run `decube delete pvc -l decube.io/postgres="
         f"{database_of(claim)} -n {claim['metadata']['namespace']}`",
     )
+
+
+def _require_free_volume(instance: Object, claims: Sequence[Object]) -> None:
+    """Reject a conversion that would fail only after it has stopped the database."""
+    volume = annotations_of(instance).get(VOLUME_ANNOTATION, "")
+    if any(name_of(c) == volume and has_files(c) and not stage_of(c) for c in claims):
+        detail, step = explain_two_databases(volume, instance)
+        raise Conflict(detail, hint=step)
 
 
 def _require_only_conversion(old: Object, new: Object, volume: str) -> None:

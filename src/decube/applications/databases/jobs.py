@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Final
 
 from decube.applications.databases.observed import DatabasePlan, Step, delete, report
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
     from decube.kube.databases.replicated import State
 
 _JOB_LABEL: Final = "batch.kubernetes.io/job-name"
+_SQL_ERROR: Final = re.compile(r" ERROR:  ")
 _MESSAGE_LINES: Final = 4
 _MESSAGE_LENGTH_MAX: Final = 600
 
@@ -63,6 +65,9 @@ def _fault_of(pod: Object) -> str:
         if state.get("waiting", {}).get("reason") in PULL_FAILURES:
             return "its image cannot be pulled"
         if (ended := state.get("terminated")) and ended["exitCode"]:
-            lines = " ".join(ended.get("message", "").strip().splitlines()[-_MESSAGE_LINES:])
-            return lines[-_MESSAGE_LENGTH_MAX:] or f"it exits with code {ended['exitCode']}"
+            lines = ended.get("message", "").strip().splitlines()
+            # The statement that follows an error can have a password.
+            errors = list(filter(_SQL_ERROR.search, lines))
+            text = " ".join(errors[-1:] or lines[-_MESSAGE_LINES:])
+            return text[-_MESSAGE_LENGTH_MAX:] or f"it exits with code {ended['exitCode']}"
     return ""

@@ -15,10 +15,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from decube.applications.databases.guards import explain_two_databases
 from decube.applications.databases.jobs import own_jobs, plan_job
 from decube.applications.databases.manifests import FINALIZER, new_cluster, new_first_claim, new_job
 from decube.applications.databases.observed import DatabasePlan, Step, delete, has_files, report
-from decube.applications.databases.running import plan_running
+from decube.applications.databases.running import plan_running, replaced_volumes
 from decube.applications.workload_state import has_ended
 from decube.kube.databases.instances import (
     INCOMPLETE,
@@ -132,12 +133,15 @@ def _find_unclear_data(
     if primary and not stage_of(primary) and primary not in current:
         return report("Starting", f"waiting for the files of the claim {name_of(primary)}")
     if primary and len(current) > 1:
-        detail = f"both the volume {spec.volume} and the instances have a database"
-        step = (
-            f"delete the one that you do not want: `decube delete pvc {spec.volume} {option}`, or "
-            f"`decube delete pvc -l decube.io/postgres={observed.name} {option}`"
-        )
+        detail, step = explain_two_databases(spec.volume, primary)
         return report("Failed", detail, next_step=step)
+    if primary and not stage_of(primary) and name_of(primary) in observed.missing:
+        # A start would delete the claims of the standbys, which may be the last copies.
+        step = (
+            f"restore a backup; or delete the claim {name_of(primary)}, and label that of a "
+            f"standby as {ROLE_LABEL}={PRIMARY}"
+        )
+        return report("Unavailable", f"the files of {name_of(primary)} are gone", next_step=step)
     had_data = last_status_of(deployment).has_data or OUTDATED in map(stage_of, (volume, primary))
     if had_data and not current:
         step = (
@@ -160,7 +164,7 @@ def _plan_replicated(
         return report("Starting", "starting", Step("create", new_first_claim(deployment, spec)))
     if stage_of(primary) == INCOMPLETE:
         source = volume if has_files(volume) else None
-        job = new_job(deployment, spec, "replicate", (primary, source))
+        job = new_job(deployment, spec, "replicate" if source else "create", (primary, source))
         detail = f"copying the volume {spec.volume}" if source else "creating the database"
         commit = _mark(source, OUTDATED) if source else _mark(primary, None)
         return plan_job(observed, job, "Copying", detail) or report("Copying", detail, commit)
@@ -186,7 +190,7 @@ def _plan_single(
         return _primary_is_down(observed)
     if stage_of(volume) == OUTDATED:
         # The deployment creates it again, so that it can be on the node of the primary.
-        steps = delete(own_jobs(observed)) or delete(filter(has_files, observed.volumes.values()))
+        steps = delete(own_jobs(observed)) or delete(replaced_volumes(observed, deployment, spec))
         return report("Starting", detail, *steps)
     if stage_of(volume) != INCOMPLETE:
         return report("Starting", detail, *[_mark(volume, INCOMPLETE)] if volume else ())

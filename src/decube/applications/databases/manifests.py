@@ -57,7 +57,7 @@ _DEFAULT_SETTINGS: Final = {
     "max_parallel_workers": "8",
 }
 
-type JobMode = Literal["check", "replicate", "unreplicate", "detach"]
+type JobMode = Literal["check", "create", "replicate", "unreplicate", "detach"]
 
 
 def new_cluster(

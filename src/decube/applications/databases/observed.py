@@ -40,6 +40,10 @@ class ObservedDatabase:
     """Those of the database, and any other with one of these claims."""
     nodes: Mapping[str, Any] = field(default_factory=dict)
     nodes_of_claims: Mapping[str, str] = field(default_factory=dict)
+    missing: Collection[str] = ()
+    """The claims of instances whose node has not found their files."""
+    is_cloning: bool = False
+    """Whether the primary is sending its files to a new standby."""
     streaming: Collection[str] | None = None
     """The standbys that the primary reports as following it. None if it does not respond."""
     absent_s: Mapping[str, float] = field(default_factory=dict)

@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
+from decube.applications.compose.databases.translation import image_volume_of
+from decube.applications.databases.guards import explain_two_databases
 from decube.applications.databases.jobs import own_jobs, plan_job
 from decube.applications.databases.lost_instances import (
     REPLACEMENT_DELAY_S,
@@ -30,6 +32,7 @@ from decube.applications.databases.observed import (
     report,
     usable_nodes,
 )
+from decube.applications.unnamed_volumes import claim_name
 from decube.kube.conditions import is_condition_true
 from decube.kube.databases.instances import INSTANCE_LABEL, INSTANCES, OUTDATED, stage_of
 from decube.kube.databases.replicated import DatabaseStatus, last_status_of
@@ -51,11 +54,27 @@ def plan_running(
     if update := _plan_update(observed, deployment, spec, cluster):
         return DatabasePlan(update.status, (*steps, *update.steps))
     steps += delete(own_jobs(observed))
-    if status.state == "Ready" and stage_of(observed.volumes.get(spec.volume)) == OUTDATED:
-        # The others have only init scripts, but would bind the service to their node later.
-        volumes = sorted(observed.volumes.values(), key=lambda claim: name_of(claim) == spec.volume)
-        steps += delete(filter(has_files, volumes))
+    volume = observed.volumes.get(spec.volume)
+    if status.state == "Ready" and stage_of(volume) == OUTDATED:
+        steps += delete(replaced_volumes(observed, deployment, spec))
+    elif status.state == "Ready" and has_files(volume) and not stage_of(volume):
+        # It could not start again after a stop.
+        detail, step = explain_two_databases(spec.volume, observed.claims[0])
+        status = DatabaseStatus(state="Degraded", detail=detail, next_step=step)
     return DatabasePlan(status, steps)
+
+
+def replaced_volumes(
+    observed: ObservedDatabase, deployment: Object, spec: DatabaseSpec
+) -> list[Object]:
+    """Return the claims that a conversion has left over, the one with the mark last.
+
+    A service with its own PGDATA also has the image's volume, which would bind it to a node later.
+    Any other volume has the user's files.
+    """
+    of_image = claim_name(labels_of(deployment), image_volume_of(spec.format))
+    claims = (observed.volumes.get(name) for name in dict.fromkeys((of_image, spec.volume)))
+    return [claim for claim in claims if claim and has_files(claim)]
 
 
 def _plan_update(
@@ -91,7 +110,9 @@ def _judge(observed: ObservedDatabase, deployment: Object, cluster: Object) -> D
         status = replace(status, detail=f"the primary {primary} does not respond")
     detail = f"{count}: {status.detail or phase.lower() or 'the operator has not started it'}"
     if not last_status_of(deployment).rolled_out:
-        return replace(status, state="Starting", detail=detail)
+        return replace(
+            status, state="Copying" if observed.is_cloning else "Starting", detail=detail
+        )
     if primary in pods and standbys:
         return replace(status, detail=detail)
     return replace(status, state="Unavailable", detail=f"cannot commit, with {detail}")

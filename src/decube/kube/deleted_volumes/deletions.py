@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.kit.durations import Duration, parse_duration
+from decube.kube.databases.instances import OUTDATED, STAGE_ANNOTATION
 from decube.kube.deleted_volumes import DELETION, KEEP_DAYS, KEEP_S, UNDELETE_FOR
 from decube.kube.metadata import annotations_of, controller_of, labels_of, name_of, uid_of
 from decube.kube.quantities import parse_quantity
@@ -25,6 +26,8 @@ _BINDING_PREFIXES: Final = (
     "volumes.decube.io/moving",
 )
 """The annotations that describe a binding, and not the claim."""
+_ORDER_TO_DELETE: Final = (STAGE_ANNOTATION, OUTDATED)
+"""With this annotation, a database would delete an undeleted claim again."""
 
 
 class ClaimDeletion(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
@@ -50,7 +53,7 @@ def new_claim_deletion(
     annotations = {
         key: value
         for key, value in annotations_of(claim).items()
-        if not key.startswith(_BINDING_PREFIXES)
+        if not key.startswith(_BINDING_PREFIXES) and (key, value) != _ORDER_TO_DELETE
     }
     owners = [dict(e) for e in claim["metadata"].get("managedFields", ()) if "subresource" not in e]
     return ClaimDeletion(

@@ -106,6 +106,12 @@ def major_of(data_format: str) -> int:
     return int(data_format.partition("-")[0])
 
 
+def image_volume_of(data_format: str) -> str:
+    """Return the `VOLUME` of the images of a `DatabaseSpec.format`."""
+    has_own_directory = major_of(data_format) >= _MAJOR_WITH_OWN_DIRECTORY
+    return "/var/lib/postgresql" if has_own_directory else "/var/lib/postgresql/data"
+
+
 def with_database_spec(deployment: Object, spec: DatabaseSpec) -> Object:
     """Return a service's Deployment as the description of a replicated database."""
     metadata, template = deployment["metadata"], deployment["spec"]["template"]
@@ -152,6 +158,7 @@ def _translate(
         settings=_read_settings(service, findings),
         trusts_clients=_variables(service).get("POSTGRES_HOST_AUTH_METHOD") == "trust",
     )
+    _check_user(service, spec.uid, findings)
     deployment |= with_database_spec(deployment, spec)
     labels = labels_of(inputs.project.name, service.name)
     for obj in objects:
@@ -190,12 +197,17 @@ def _check_keys(service: Service, findings: Findings) -> None:
         reject("x-decube.replicated", f"has a name of at most {_NAME_LENGTH_MAX} characters")
 
 
+def _check_user(service: Service, uid: int, findings: Findings) -> None:
+    own_names = {"", "0", "root", "postgres", str(uid)}
+    if not own_names.issuperset(service.model.get("user", "").split(":")):
+        findings.error(service.path("user"), "a replicated database runs as the image's own user")
+
+
 def _find_volume(service: Service, deployment: Object, data_format: str, findings: Findings) -> str:
     """Return the claim with the data directory, or "". Reports the mounts that instances lack."""
     major, mounts = major_of(data_format), mounts_of(deployment["spec"]["template"])
-    usual = directory = "/var/lib/postgresql/data"
-    if major >= _MAJOR_WITH_OWN_DIRECTORY:
-        usual, directory = "/var/lib/postgresql", f"/var/lib/postgresql/{major}/docker"
+    usual = image_volume_of(data_format)
+    directory = f"{usual}/{major}/docker" if major >= _MAJOR_WITH_OWN_DIRECTORY else usual
     data = PurePosixPath(_variables(service).get("PGDATA", directory))
     holder = max(filter(data.is_relative_to, mounts), key=len, default="")
     # A volume above the image's own would not get the files.
