@@ -236,6 +236,15 @@ def test_a_conversion_deletes_no_other_volume_of_the_service() -> None:
         assert steps_of(plan_database(replace(observed, volumes=volumes))) == ["delete data"]
 
 
+def test_no_data_are_copied_back_for_a_server_that_would_need_two_nodes() -> None:
+    claims = claim("db-pg-1"), claim("data", is_bound=False)
+    observed = replace(without_cluster(*claims, is_single=True), nodes=nodes("1", "2"))
+    observed = replace(observed, volumes={**observed.volumes, "init": claim("init")})
+    for node, steps in (("1", ["patch data incomplete"]), ("2", [])):
+        plan = plan_database(replace(observed, nodes_of_claims={"db-pg-1": "1", "init": node}))
+        assert steps_of(plan) == steps
+
+
 @pytest.mark.parametrize("is_single", [False, True])
 def test_standbys_are_kept_if_the_files_of_the_primary_are_gone(*, is_single: bool) -> None:
     """A start deleted the last two copies."""

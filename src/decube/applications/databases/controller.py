@@ -156,7 +156,7 @@ class DatabaseController:
         is_fresh = self._clock.monotonic_s() - asked_s < _STREAMING_AGE_S_MAX
         is_known = bool(is_fresh and primary and primary == serving_primary_of(cluster))
         nodes = {name_of(node): node for node in await self._caches.list_objects(kinds.NODES)}
-        bound = await self._read_bound_volumes(claims)
+        bound = await self._read_bound_volumes([*claims, *volumes.values()])
         return ObservedDatabase(
             name=self._name,
             namespace_uid=await self._needs.find_namespace_uid(self._namespace),

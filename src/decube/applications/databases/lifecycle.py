@@ -193,10 +193,25 @@ def _plan_single(
         steps = delete(own_jobs(observed)) or delete(replaced_volumes(observed, deployment, spec))
         return report("Starting", detail, *steps)
     if stage_of(volume) != INCOMPLETE:
-        return report("Starting", detail, *[_mark(volume, INCOMPLETE)] if volume else ())
+        steps = [_mark(volume, INCOMPLETE)] if volume else []
+        return _find_distant_volume(observed, primary) or report("Starting", detail, *steps)
     job = new_job(deployment, spec, "unreplicate", (primary, volume))
     commit = _mark(primary, OUTDATED)
     return plan_job(observed, job, "Copying", detail) or report("Copying", detail, commit)
+
+
+def _find_distant_volume(observed: ObservedDatabase, primary: Object) -> DatabasePlan | None:
+    """Return a failure if the single server would need the volumes of two nodes."""
+    node, namespace = (
+        observed.nodes_of_claims.get(name_of(primary)),
+        primary["metadata"]["namespace"],
+    )
+    for name in observed.volumes:
+        if node and (other := observed.nodes_of_claims.get(name) or node) != node:
+            step = f"run `decube volumes move {name} --to {node} -n {namespace}`, and deploy again"
+            detail = f"its data are on {node}, but the volume {name} is on {other}"
+            return report("Failed", detail, next_step=step)
+    return None
 
 
 def _delete_instances(observed: ObservedDatabase) -> list[Step]:

@@ -41,7 +41,7 @@ class ObservedDatabase:
     nodes: Mapping[str, Any] = field(default_factory=dict)
     nodes_of_claims: Mapping[str, str] = field(default_factory=dict)
     missing: Collection[str] = ()
-    """The claims of instances whose node has not found their files."""
+    """The claims whose node has not found their files."""
     is_cloning: bool = False
     """Whether the primary is sending its files to a new standby."""
     streaming: Collection[str] | None = None
