@@ -56,7 +56,7 @@ def require_promotable(age: Age, max_loss_s: float | None) -> float:
     if age.age_s is None:
         raise Conflict("its first copy is not complete")
     if max_loss_s is not None and age.age_s > max_loss_s:
-        raise Conflict(f"its copy is more than {describe_seconds(max_loss_s)} old")
+        raise Conflict(f"its copy is more than {describe_seconds(max_loss_s)} old{age.caveat}")
     return age.age_s
 
 

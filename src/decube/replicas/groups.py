@@ -2,24 +2,21 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from typing import TYPE_CHECKING, NamedTuple
 
 from decube.backups.moves.plan import local_volumes, pods_using, sharing_a_pod
 from decube.kube.local_volumes import MOVING, node_name_of_local_volume
-from decube.kube.metadata import annotations_of, is_terminating, name_of, uid_of
+from decube.kube.metadata import annotations_of, name_of, uid_of
 from decube.kube.replicated_volumes import (
     COPY_ID,
-    COPY_OF,
     copy_node_of,
-    is_copy,
     max_loss_s_of,
     wants_copy,
 )
 from decube.replicas.protocol import CopiedVolume
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from decube.backups.moves.plan import ClusterState
     from decube.kube.api import PersistentVolume, PersistentVolumeClaim, Pod
@@ -91,15 +88,6 @@ class Group(NamedTuple):
             names = name_of(member.claim), name_of(member.volume), name_of(copy)
             volumes.append(CopiedVolume(*names, annotations_of(copy).get(COPY_ID, "")))
         return Pairing(self.namespace, self.node, target, tuple(volumes))
-
-
-def copies_by_claim_uid(volumes: Iterable[PersistentVolume]) -> dict[str, list[PersistentVolume]]:
-    """Return the copies that are not being deleted."""
-    copies = defaultdict[str, list["PersistentVolume"]](list)
-    for volume in volumes:
-        if is_copy(volume) and not is_terminating(volume):
-            copies[annotations_of(volume)[COPY_OF]].append(volume)
-    return dict(copies)
 
 
 def find_groups(

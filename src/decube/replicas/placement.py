@@ -12,7 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from decube.kube.deleted_volumes import DELETION, KEEP_S, UNDELETE_FOR
-from decube.kube.deleted_volumes.deletions import new_claim_deletion
+from decube.kube.deleted_volumes.deletions import claim_deletion_of, new_claim_deletion
 from decube.kube.local_volumes import (
     MOVING,
     VolumeDirectoryState,
@@ -40,6 +40,8 @@ if TYPE_CHECKING:
     from decube.replicas.groups import Group, Member
 
 POLICY: Final = "persistentVolumeReclaimPolicy"
+_OF_COPY: Final = (COPY_OF, COPY_ID, UNDELETE_FOR, MOVING)
+"""`MOVING` stays from a failover that was given up, and would let the node erase it at once."""
 
 
 class CreateCopy(NamedTuple):
@@ -105,9 +107,9 @@ def remove_unwanted(
 
     A copy stays while it may be all that is left.
     """
-    owners = {(volume["spec"].get("claimRef") or {}).get("uid") for volume in volumes.values()}
+    without_claim = set(copies)
     for claim in claims:
-        owners.add(uid_of(claim))
+        without_claim.discard(uid_of(claim))
         volume = volumes.get(claim["spec"].get("volumeName", ""))
         if volume is None or MOVING in annotations_of(claim):
             continue
@@ -120,8 +122,11 @@ def remove_unwanted(
                 yield PatchVolume(volume, {COPY_NODE: None})
         elif _is_sound(volume, nodes):
             yield from map(EraseCopy, copies[uid_of(claim)])
-    for uid in copies.keys() - owners:
-        yield from map(EraseCopy, copies[uid])
+    left = {uid: list["PersistentVolume"]() for uid in without_claim}
+    for volume in volumes.values():
+        left.get((volume["spec"].get("claimRef") or {}).get("uid", ""), []).append(volume)
+    for uid, released in left.items():
+        yield from _end_copies(copies[uid], released, nodes)
 
 
 def new_copy(member: Member, node: str, uid: str) -> Mapping[str, object]:
@@ -147,9 +152,8 @@ def deletion_annotation(claim: PersistentVolumeClaim, namespace_uid: str) -> dic
 
 def keeping(write: KeepCopy, namespace_uid: str) -> PatchVolume:
     """Return the change that keeps a copy."""
-    removed = dict.fromkeys((COPY_OF, COPY_ID, UNDELETE_FOR))
     reference = {"name": name_of(write.claim), "uid": uid_of(write.claim)}
-    annotations = {**removed, **deletion_annotation(write.claim, namespace_uid)}
+    annotations = {**dict.fromkeys(_OF_COPY), **deletion_annotation(write.claim, namespace_uid)}
     return PatchVolume(write.volume, annotations, {"claimRef": reference})
 
 
@@ -159,14 +163,29 @@ def reservation(claim: PersistentVolumeClaim) -> ObjectReference:
     return {"kind": "PersistentVolumeClaim", "namespace": namespace_of(claim), "name": name}
 
 
+def _end_copies(
+    copies: Iterable[PersistentVolume],
+    released: Sequence[PersistentVolume],
+    nodes: Mapping[str, Node],
+) -> Iterator[Write]:
+    """Erase the copies of a deleted claim after its volumes, or keep them in place of lost ones."""
+    if not released:
+        yield from map(EraseCopy, copies)
+    elif all(claim_deletion_of(volume) and not _is_sound(volume, nodes) for volume in released):
+        reference, deletion = released[0]["spec"]["claimRef"], annotations_of(released[0])[DELETION]
+        annotations = {**dict.fromkeys(_OF_COPY), DELETION: deletion}
+        spec = {"claimRef": {"name": reference["name"], "uid": reference["uid"]}}
+        yield from (PatchVolume(copy, annotations, spec) for copy in copies)
+
+
 def _outlast_deletion(
     copies: Iterable[PersistentVolume], claim: PersistentVolumeClaim
 ) -> Iterator[PatchVolume]:
     """Let the nodes keep these copies after the claim's deletion, as long as its own volume."""
     keep_for = annotations_of(claim).get(UNDELETE_FOR)
     for copy in copies:
-        if annotations_of(copy).get(UNDELETE_FOR) != keep_for:
-            yield PatchVolume(copy, {UNDELETE_FOR: keep_for})
+        if annotations_of(copy).get(UNDELETE_FOR) != keep_for or MOVING in annotations_of(copy):
+            yield PatchVolume(copy, {UNDELETE_FOR: keep_for, MOVING: None})
 
 
 def _is_gone(volume: PersistentVolume, nodes: Mapping[str, Node]) -> bool:

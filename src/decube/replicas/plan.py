@@ -18,11 +18,12 @@ from decube.kube.fencing.marks import can_fence
 from decube.kube.local_volumes import VolumeDirectoryState, volume_directory_state
 from decube.kube.metadata import controller_of
 from decube.kube.nodes import is_shutting_down, ready_condition_status
-from decube.kube.replicated_volumes import CopyStatus
+from decube.kube.replicated_volumes import STALE_S, CopyStatus
 from decube.kube.taints import (
     TAINT_NOT_READY,
     TAINT_UNREACHABLE,
     TAINT_UNSCHEDULABLE,
+    is_out_of_service,
     taints_of,
     untolerated_blocking_taints,
 )
@@ -35,9 +36,12 @@ if TYPE_CHECKING:
     from decube.kube.api import Node
     from decube.replicas.groups import Group
 
-STALE_S: Final = 30.0
 AWAY_S_MAX: Final = 180.0
 """A copy outlasts the reboot of its node."""
+WITHOUT_FENCE: Final = (
+    "its agent is too old to cut off its pods: upgrade it, or if its machine is off, see "
+    "`decube manual singletons#when-a-successor-waits`"
+)
 _JUST_COPIED_S: Final = 10.0
 _LAGGING_TAINTS: Final = (TAINT_NOT_READY, TAINT_UNREACHABLE, TAINT_UNSCHEDULABLE)
 """They follow what `find_obstacle` reads, so a node that has just returned still has them."""
@@ -68,6 +72,11 @@ def find_obstacle(node: Node | None) -> str:
     if node.get("spec", {}).get("unschedulable"):
         return "is cordoned"
     return "" if can_fence(node) else "has an agent that must be upgraded"
+
+
+def can_be_cut_off(node: Node | None) -> bool:
+    """Return False for a node whose agent was downgraded, unless a person says that it is off."""
+    return node is None or can_fence(node) or (is_out_of_service(node) and is_silent(node))
 
 
 def is_used(group: Group) -> bool:
@@ -104,7 +113,7 @@ def plan_switch(
     if (node := nodes.get(group.node)) is None or is_silent(node):
         # An agent that still sends its changes is only slow with its heartbeats.
         is_alive = progress.age_s is not None and progress.age_s < min(silent_s, _JUST_COPIED_S)
-        return "" if is_alive else "failover"
+        return "failover" if can_be_cut_off(node) and not is_alive else ""
     if is_shutting_down(node) and all(map(controller_of, group.pods)):
         return "switchover"  # Also after a failed round: the node waits only for seconds.
     is_current = progress.age_s is not None and not progress.error
@@ -145,6 +154,8 @@ def describe_waiting(group: Group, nodes: Mapping[str, Node], failure: str) -> C
         reason = f"the node {node} of its copy {obstacle}"
     elif group.unreplicated:
         reason = f"its pods also use {group.unreplicated[0]}, which has no copy"
+    elif not can_be_cut_off(nodes.get(group.node)):
+        reason = WITHOUT_FENCE
     return CopyStatus("Waiting", node, f"its node {group.node} is silent, and {reason}")
 
 

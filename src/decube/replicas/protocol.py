@@ -126,6 +126,12 @@ class Age(_Message, frozen=True):
     age_s: float | None
     is_sealed: bool = False
 
+    @property
+    def caveat(self) -> str:
+        """What follows the age in a message. A restored store forgets that a copy was promoted."""
+        unless = ", unless a restored snapshot hides that it was in use since, and so is the newest"
+        return unless if self.is_sealed else ""
+
 
 class AwaitWriters(_Message, frozen=True):
     """Is `Done` when no pod of the node can write to these claims."""

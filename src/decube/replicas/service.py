@@ -15,11 +15,23 @@ from decube.kit.errors import Conflict, DecubeError, Invalid, NotFound
 from decube.kit.tasks import for_each_concurrently
 from decube.kube import kinds
 from decube.kube.metadata import controller_of, name_of, namespace_of, uid_of
-from decube.kube.replicated_volumes import CopyStatus, copy_status, wants_copy
+from decube.kube.replicated_volumes import (
+    STALE_S,
+    CopyStatus,
+    copies_by_claim_uid,
+    copy_status,
+    wants_copy,
+)
 from decube.operations.records import OperationRecords
 from decube.replicas.agents import Agents
-from decube.replicas.groups import copies_by_claim_uid, find_groups
-from decube.replicas.plan import find_obstacle, has_lost_files, is_silent
+from decube.replicas.groups import find_groups
+from decube.replicas.plan import (
+    WITHOUT_FENCE,
+    can_be_cut_off,
+    find_obstacle,
+    has_lost_files,
+    is_silent,
+)
 from decube.replicas.protocol import Age, Inspect
 from decube.replicas.table import FAILOVERS
 from decube.replicas.types import Copy, Failover, describe_seconds
@@ -125,7 +137,9 @@ class ReplicaService:
         if (age := await self._ask_age(pairing)).age_s is None:
             raise Conflict(f"the first copy of {request.volume} is not complete")
         age_s, is_gone = age.age_s, is_silent(snapshot.nodes.get(group.node))
-        if is_lossless := not (is_gone or has_lost_files(group) or age.is_sealed):
+        # A volume whose rounds fail may be unreadable, and then no switchover could end.
+        gives_up = request.accepts_loss and age_s > STALE_S
+        if is_lossless := not (is_gone or has_lost_files(group) or age.is_sealed or gives_up):
             _require_restartable(group)
         failover = await self.new_failover(user, group, pairing, is_lossless=is_lossless)
         if request.is_dry_run:
@@ -133,7 +147,7 @@ class ReplicaService:
         if not is_lossless and not request.accepts_loss:
             raise Invalid(
                 f"{group.node} cannot send its last changes, so the writes of up to "
-                f"{describe_seconds(age_s)} would be lost: --accept-loss allows that"
+                f"{describe_seconds(age_s)} would be lost{age.caveat}: --accept-loss allows that"
             )
         await self.records.create(failover)
         return failover
@@ -164,6 +178,8 @@ def _require_switchable(group: Group, nodes: dict[str, Node]) -> Pairing:
         raise Conflict(f"{claim} has no copy: see `decube volumes list`")
     if obstacle := find_obstacle(nodes.get(pairing.target)):
         raise Conflict(f"the node {pairing.target}, which has the copy of {claim}, {obstacle}")
+    if not can_be_cut_off(nodes.get(pairing.source)):
+        raise Conflict(f"{claim} is on the node {pairing.source}, and {WITHOUT_FENCE}")
     return pairing
 
 

@@ -19,6 +19,7 @@ from tests.support.orchestrator.replicas import ReplicatedWriter
 from tests.support.users import as_owner
 from tests.support.waiting import wait_until
 
+from decube.agent.backups.tree_changes import DEPTH_MAX
 from decube.kit.durations import parse_duration
 from decube.kube.fencing.marks import CUT_OFF
 from decube.kube.replicated_volumes import MAX_LOSS
@@ -123,6 +124,48 @@ def test_a_copy_that_is_too_old_waits_for_a_person(db: ReplicatedWriter) -> None
     assert_one_instant(db)
     restore_power(db.agent(first))
     db.wait_for_copies("Current", node=second, copy_node=first)
+
+
+def test_the_last_copy_outlasts_its_claim_and_the_node_of_its_volume(db: ReplicatedWriter) -> None:
+    """It was erased at once when the deleted volume of the dead node went."""
+    first, second = nodes_of(db)
+    db.annotate(f"{MAX_LOSS}=0s")
+    (copy,) = (p for p in db.agent(second).directory.glob("data/storage/*/log") if _is_data(p, db))
+    cut_power(db.agent(first))
+    try:
+        db.wait_for_copies("Waiting", 180)
+        owner = as_owner(db.cluster, reason="only an administrator retires a machine")
+        assert "has the last copy of" in owner("nodes", "retire", second, "--dry-run").stderr
+        content = copy.read_text()
+        db.kubectl("delete", "statefulset", "db")
+        db.kubectl("delete", "pods", "--all", "--force")
+        db.kubectl("delete", "pvc", "data-db-0")
+        wait_until(lambda: not copy.exists(), "the copy is set aside", 120)
+        undelete = (
+            "volumes",
+            "undelete",
+            "data-db-0",
+            "--node",
+            second,
+            "-n",
+            db.namespace,
+            "--yes",
+        )
+        wait_until(lambda: db.user(*undelete).returncode == 0, "it is undeleted", 120)
+        wait_until(copy.exists, "its files are back", 120)
+        assert copy.read_text() == content
+    finally:
+        restore_power(db.agent(first))
+
+
+def test_a_stale_copy_is_used_as_it_is_if_the_loss_is_accepted(db: ReplicatedWriter) -> None:
+    """The switch always asked for the last changes, which an unreadable volume never sent."""
+    first, second = nodes_of(db)
+    db.files().joinpath(*"d" * (DEPTH_MAX + 1)).mkdir(parents=True)
+    db.wait_for_copies("Stale", 180)
+    assert "were lost" in db.run("volumes", "promote", "data-db-0", "--accept-loss")
+    db.wait_for_copies("Current", node=second, copy_node=first)
+    assert_one_instant(db)
 
 
 def test_lost_files_do_not_reach_the_copy(db: ReplicatedWriter) -> None:

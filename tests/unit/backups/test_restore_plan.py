@@ -13,6 +13,7 @@ from decube.backups.types import RestoreRequest, Volume
 from decube.client.kubernetes.client import KubernetesClient
 from decube.kit.errors import Conflict
 from decube.kube.local_volumes import STATE
+from decube.kube.volume_kinds import ENFORCED_LIMIT
 
 
 class Api(KubernetesClient):
@@ -48,3 +49,13 @@ async def test_a_backup_replaces_the_missing_files_of_a_replicated_volume_only_o
     with pytest.raises(Conflict, match="its copy on b may be newer than this backup"):
         await plan_restore(shop, RestoreRequest())
     await plan_restore(shop, RestoreRequest(overwrite=True))
+
+
+async def test_a_downgraded_agent_does_not_restore_a_disk_image() -> None:
+    """It took the unmounted image for missing, and deleted the only link to it."""
+    shop = Shop()
+    shop.volumes["data"]["metadata"]["annotations"] |= {STATE: "Missing", ENFORCED_LIMIT: "1Gi"}
+    await plan_restore(shop, RestoreRequest(overwrite=True))
+    shop.nodes["a"]["status"]["nodeInfo"] = {"kubeletVersion": "older"}
+    with pytest.raises(Conflict, match="upgrade the agent of a again"):
+        await plan_restore(shop, RestoreRequest(overwrite=True))

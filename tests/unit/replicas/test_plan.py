@@ -21,16 +21,24 @@ from decube.kube.local_volumes import (
     new_local_volume_metadata,
 )
 from decube.kube.nodes import SHUTTING_DOWN
-from decube.kube.replicated_volumes import COPY_NODE, MAX_LOSS, REPLICATED, STATUS, CopyStatus
-from decube.kube.taints import TAINT_DISK_PRESSURE, TAINT_UNREACHABLE
+from decube.kube.replicated_volumes import (
+    COPY_NODE,
+    MAX_LOSS,
+    REPLICATED,
+    STATUS,
+    CopyStatus,
+    copies_by_claim_uid,
+)
+from decube.kube.taints import TAINT_DISK_PRESSURE, TAINT_OUT_OF_SERVICE, TAINT_UNREACHABLE
 from decube.replicas import plan
 from decube.replicas.failover import require_promotable
-from decube.replicas.groups import Group, copies_by_claim_uid, find_groups
+from decube.replicas.groups import Group, find_groups
 from decube.replicas.placement import (
     CreateCopy,
     EraseCopy,
     KeepCopy,
     PatchVolume,
+    deletion_annotation,
     new_copy,
     place_copies,
     remove_unwanted,
@@ -197,6 +205,8 @@ def test_a_copy_that_is_incomplete_or_too_old_waits_for_a_person(shop: Shop) -> 
     assert require_promotable(Age(45), shop.group.max_loss_s) == 45
     with pytest.raises(Conflict, match="more than 45s old"):
         require_promotable(Age(45.1), shop.group.max_loss_s)
+    with pytest.raises(Conflict, match="unless a restored snapshot hides"):
+        require_promotable(Age(9999, is_sealed=True), shop.group.max_loss_s)
     assert require_promotable(Age(9999), None) == 9999
     with pytest.raises(Conflict, match="not complete"):
         require_promotable(Age(None), None)
@@ -261,6 +271,30 @@ def test_a_last_copy_outlasts_the_deletion_of_its_claim(shop: Shop) -> None:
     assert shop.unwanted() == [PatchVolume]
     del shop.volumes["pvc-data-b"]["metadata"]["annotations"][UNDELETE_FOR]
     assert shop.unwanted() == []
+
+
+def test_the_copy_of_a_claim_that_is_deleted_without_its_node_can_be_undeleted(shop: Shop) -> None:
+    """It was erased at once when that node was retired, or its volume was undeleted."""
+    volume, claim = shop.volumes["data"], shop.claims.pop("data")
+    volume["metadata"]["annotations"] |= deletion_annotation(claim, "1")
+    volume["spec"]["claimRef"]["name"] = "data"
+    assert shop.unwanted() == []
+    shop.silence("a")
+    copies = copies_by_claim_uid(shop.volumes.values())
+    (write,) = remove_unwanted(shop.claims.values(), shop.volumes, copies, shop.nodes)
+    assert isinstance(write, PatchVolume)
+    assert write.annotations[UNDELETE_FOR] is None
+    assert write.spec == {"claimRef": {"name": "data", "uid": "data"}}
+
+
+def test_a_downgraded_node_keeps_its_volumes_until_it_is_declared_off(shop: Shop) -> None:
+    """Its pods had no fence, and went on serving beside their successors."""
+    shop.nodes["a"]["status"]["nodeInfo"] = {"kubeletVersion": "older"}
+    shop.silence("a")
+    assert shop.switch(Progress()) == ""
+    assert "too old to cut off" in plan.describe_waiting(shop.group, shop.nodes, "").message
+    shop.taint("a", TAINT_OUT_OF_SERVICE)
+    assert shop.switch(Progress()) == "failover"
 
 
 def test_a_replaced_copy_becomes_a_deleted_volume(shop: Shop) -> None:

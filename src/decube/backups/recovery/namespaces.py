@@ -35,13 +35,14 @@ from decube.kube.kinds import NAMESPACES, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_V
 from decube.kube.local_volumes import (
     MOVING,
     STATE,
+    WITHOUT_DIRECTORY,
     VolumeDirectoryState,
     node_name_of_local_volume,
     orphaned_volume_directories,
     volume_directory_state,
 )
 from decube.kube.metadata import annotations_of, is_terminating, name_of, uid_of
-from decube.kube.replicated_volumes import COPY_NODE
+from decube.kube.replicated_volumes import COPY_NODE, copies_by_claim_uid
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -203,7 +204,7 @@ class NamespaceRecovery:
         """Return the claims that a backup has, and those that start empty. Block the others."""
         saved, empty = set[str](), set[str]()
         for name in sorted(group):
-            if self._has_orphan(state, name):
+            if self._has_orphan(state, name) or self._has_copy(state, name):
                 continue
             if self._saved_in(name):
                 saved.add(name)
@@ -272,6 +273,18 @@ class NamespaceRecovery:
                     adopt = f"{first}run `decube volumes adopt {volume}`, and {REPEAT}"
                     self._block({name}, problem, adopt)
                     return True
+        return False
+
+    def _has_copy(self, state: ClusterState, name: str) -> bool:
+        """Block a claim with a copy on a living node, which is likely newer than the backups."""
+        uid = uid_of(state.claims[name]) if name in state.claims else ""
+        for volume in copies_by_claim_uid(state.volumes.values()).get(uid, ()):
+            node, found = node_name_of_local_volume(volume), volume_directory_state(volume)
+            if node in self._living and found not in WITHOUT_DIRECTORY:
+                promote = f"`decube volumes promote {name} -n {self._namespace} --accept-loss`"
+                step = f"run {promote}, or else `decube delete pv {name_of(volume)}`, and {REPEAT}"
+                self._block({name}, f"its copy on {node} may be newer than the backups", step)
+                return True
         return False
 
     def _block_without_backup(self, claim: str) -> None:

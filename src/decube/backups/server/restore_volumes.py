@@ -21,6 +21,7 @@ from decube.kit.text import join_abbreviated
 from decube.kube.databases.instances import database_of, is_instance, primary_claim
 from decube.kube.databases.replicated import CLUSTER_SUFFIX
 from decube.kube.deleted_volumes.deletions import new_claim_deletion
+from decube.kube.fencing.marks import can_fence
 from decube.kube.kinds import (
     NAMESPACES,
     NODES,
@@ -42,7 +43,13 @@ from decube.kube.metadata import annotations_of, is_terminating, name_of, uid_of
 from decube.kube.nodes import is_node_ready
 from decube.kube.pods import pods_using_claim, workload_of
 from decube.kube.replicated_volumes import copy_node_of
-from decube.kube.volume_kinds import image_spec_of, kind_for_claim, with_kind
+from decube.kube.volume_kinds import (
+    VolumeKind,
+    image_spec_of,
+    kind_for_claim,
+    kind_on_node,
+    with_kind,
+)
 from decube.kube.volumes import (
     LOCAL_PROVISIONER,
     SELECTED_NODE,
@@ -182,6 +189,9 @@ class VolumeRestorer:
                 raise Invalid(f"{name} is no built-in local volume: use --to-volume")
             if not self._is_ready(node):
                 raise Conflict(f"the volume {name} is on the node {node}, which is not ready")
+            if kind_on_node(volume) != VolumeKind.DIRECTORY and not can_fence(self._nodes[node]):
+                # Disk images came with fences. An older agent would drop the link to this one.
+                raise Conflict(f"{name} is a disk image: upgrade the agent of {node} again first")
             if is_missing and copy_node_of(volume) and not request.overwrite:
                 raise Conflict(
                     f"the files of {name} are missing, but its copy on {copy_node_of(volume)} may "

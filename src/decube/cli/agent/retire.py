@@ -104,6 +104,7 @@ async def _inspect(session: Session, name: str, *, unknown: bool) -> tuple[Retir
     """Return what a machine is, and what retiring it loses. Raises `DecubeError`."""
     import msgspec
 
+    from decube.cli.orchestrator.operations.copies import read_copies
     from decube.cli.orchestrator.volume_inventory import read_inventory
     from decube.kube.deleted_volumes import DELETED_COUNT
     from decube.kube.kinds import NODES, PODS
@@ -125,8 +126,14 @@ async def _inspect(session: Session, name: str, *, unknown: bool) -> tuple[Retir
         )
     pods, _ = await session.api.list(PODS, {"fieldSelector": f"spec.nodeName={name}"})
     warnings = list(_describe_lost_pods(pods))
-    inventory = (local for local in await read_inventory(session.api) if local.status != "Copy")
-    if volumes := [local.name for local in inventory if local.node == name]:
+    inventory = [local for local in await read_inventory(session.api) if local.node == name]
+    copies = (await read_copies(session, "")).items()
+    if last := [key for key, copy in copies if (copy.copy_node, copy.state) == (name, "Waiting")]:
+        warnings.append(
+            f"it has the last copy of {join_abbreviated(last, _NAMES_MAX)}: first run "
+            "`decube volumes promote` and `decube volumes move`"
+        )
+    if volumes := [local.name for local in inventory if local.status != "Copy"]:
         warnings.append(
             f"{count_of(len(volumes), 'local volume')} will be out of reach, and pods that need "
             f"one will wait; the files stay on {name}: {join_abbreviated(volumes, _NAMES_MAX)}"

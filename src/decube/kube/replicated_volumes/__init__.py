@@ -11,6 +11,7 @@ The claim's `STATUS` only informs. It changes with the state, and not with each 
 
 from __future__ import annotations
 
+from collections import defaultdict
 from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Final, Literal
@@ -18,9 +19,11 @@ from typing import TYPE_CHECKING, Final, Literal
 import msgspec
 
 from decube.kit.durations import parse_duration
-from decube.kube.metadata import annotations_of
+from decube.kube.metadata import annotations_of, is_terminating
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from decube.kube.api import PersistentVolume, PersistentVolumeClaim
 
 REPLICATED: Final = "volumes.decube.io/replicated"
@@ -33,6 +36,8 @@ COPY_NODE: Final = "volumes.decube.io/copy-node"
 COPY_OF: Final = "volumes.decube.io/copy-of"
 COPY_ID: Final = "volumes.decube.io/copy-id"
 """It is new whenever a volume becomes a copy, so that no node trusts its earlier records."""
+STALE_S: Final = 30.0
+"""An older copy is no longer `Current`."""
 MAX_LOSS_S_DEFAULT: Final = 120.0
 """It includes the time until a hung agent is noticed, and its pods are cut off."""
 
@@ -86,3 +91,12 @@ def copy_node_of(volume: PersistentVolume) -> str:
 def is_copy(volume: PersistentVolume) -> bool:
     """Return whether a volume holds the copy of another one. No pod can use it."""
     return COPY_OF in annotations_of(volume)
+
+
+def copies_by_claim_uid(volumes: Iterable[PersistentVolume]) -> dict[str, list[PersistentVolume]]:
+    """Return the copies that are not being deleted."""
+    copies = defaultdict[str, list["PersistentVolume"]](list)
+    for volume in volumes:
+        if is_copy(volume) and not is_terminating(volume):
+            copies[annotations_of(volume)[COPY_OF]].append(volume)
+    return dict(copies)

@@ -43,7 +43,7 @@ def promote(
     from decube.replicas.types import PromoteRequest, describe_seconds
 
     ((namespace, name),) = cluster.run(lambda session: select_claims(session, claim, ""))
-    dry = PromoteRequest(volume=name, is_dry_run=True)
+    dry = PromoteRequest(volume=name, is_dry_run=True, accepts_loss=accept_loss)
     result = cluster.run(lambda session: _post(session, namespace, dry))
     if not dry_run:
         if not (result.is_lossless or accept_loss) and is_interactive():
