@@ -26,7 +26,7 @@ from decube.scheduler.plugins.node_resources import insufficient_resource_reason
 from decube.scheduler.queue import SchedulingQueue
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
+    from collections.abc import Collection, Iterator, Mapping
 
     from decube.kit.clock import Clock
     from decube.kube.api import Taint
@@ -63,7 +63,12 @@ class SchedulerSimulation:
         return Fit() if assigned is None else self._fit(_without_claims(assigned.info))
 
     def fit_replacements(
-        self, node: str, pods: Mapping[ObjectKey, Collection[str]], *, after_others: bool
+        self,
+        node: str,
+        pods: Mapping[ObjectKey, Collection[str]],
+        *,
+        after_others: bool,
+        copy_nodes: Mapping[ObjectKey, str] | None = None,
     ) -> dict[ObjectKey, Fit]:
         """Return where pods of a node could run without it, one after the other."""
         cache, fits = self._cache, dict[ObjectKey, Fit]()
@@ -71,8 +76,8 @@ class SchedulerSimulation:
         if row is None or not cache.nodes.exists[row]:
             return fits
         lost_node, lost_pods = cache.nodes.nodes[row], dict(cache.pods_by_node.get(node, {}))
-        others = [k for k, pod in lost_pods.items() if k not in pods and _is_replaced(pod.info)]
-        leaving = {key: () for key in others if after_others} | {
+        others = {key: pod.info for key, pod in lost_pods.items() if key not in pods}
+        leaving = dict(_destinations(others if after_others else {}, copy_nodes or {})) | {
             key: allowed
             for key, allowed in pods.items()
             if key in lost_pods and not lost_pods[key].info.is_terminating
@@ -83,6 +88,8 @@ class SchedulerSimulation:
             for key in leaving:
                 terminating = replace(lost_pods[key].info, is_terminating=True)
                 cache.add_pod(key, lost_pods[key]._replace(info=terminating))
+                if terminating.claims:  # A failover removes it at once.
+                    cache.remove_pod(key)
             for key, allowed in leaving.items():
                 fits[key] = self._place(key, _without_claims(lost_pods[key].info), allowed, node)
         finally:
@@ -155,7 +162,12 @@ def _without_claims(pod: PodInfo) -> PodInfo:
     return replace(pod, claims=(), ephemeral_claims=()) if pod.claims else pod
 
 
-def _is_replaced(pod: PodInfo) -> bool:
-    """Return whether a pod's successor can take room soon after its node is lost."""
-    kind, _ = pod.workload
-    return kind == "ReplicaSet" and not pod.claims and not pod.is_terminating
+def _destinations(
+    pods: Mapping[ObjectKey, PodInfo], copy_nodes: Mapping[ObjectKey, str]
+) -> Iterator[tuple[ObjectKey, Collection[str]]]:
+    """Yield the pods whose successors soon take room, with their only node if they have one."""
+    for key, pod in pods.items():
+        kind, _ = pod.workload
+        nodes = {copy_nodes.get((key[0], claim), "") for claim in pod.claims}
+        if not pod.is_terminating and "" not in nodes and (nodes or kind == "ReplicaSet"):
+            yield key, nodes

@@ -15,7 +15,12 @@ from decube.applications.status.services import ObservedApplication
 from decube.applications.status.survival.inputs import EntryPoint, SurvivalInputs, Volume
 from decube.applications.status.survival.verdict import judge_survival
 from decube.kube.databases.instances import CLUSTER_LABEL, PRIMARY, ROLE_LABEL
-from decube.kube.databases.replicated import DATABASE_LABEL, STATUS_ANNOTATION, digest_of
+from decube.kube.databases.replicated import (
+    DATABASE_LABEL,
+    STATUS_ANNOTATION,
+    STOPPED_ANNOTATION,
+    digest_of,
+)
 from decube.kube.fencing.marks import SINGLETON
 from decube.kube.local_volumes import OnDiskVolumeRecord, VolumeDirectoryState, to_persistent_volume
 from decube.kube.nodes import LABEL_ZONE
@@ -156,6 +161,36 @@ async def test_a_database_survives_only_with_all_its_instances(
     deployment["metadata"]["annotations"][STATUS_ANNOTATION] = json.dumps(status)
     survival = await judge(objects={"deployment/db": deployment}, instances=database.pods)
     assert list(outcomes(survival).values()) == expected
+    deployment["metadata"]["annotations"][STOPPED_ANNOTATION] = "true"
+    assert "it is stopped" in worst(await judge(objects={"deployment/db": deployment}))
+
+
+async def test_a_pod_with_a_copy_gets_the_room_that_others_leave() -> None:
+    """It was promised room that a stateless pod, or one of another application, took."""
+    inputs: Json = {"volumes": {"data": Volume(claim("Current"), ON_M1)}}
+    inputs["nodes"] = [node("m1"), node("m2", memory="1500Mi"), node("m3", memory="1Mi")]
+    database = service("db", "m1", volumes=WITH_CLAIM)
+    survival = await judge(database, service("web", "m1"), **inputs)
+    assert (survival.machines[0].effects[0].subject, survival.outcome) == ("db", "fails")
+    inputs["others"] = [service("other", "m1", volumes=WITH_CLAIM)]
+    assert (await judge(database, **inputs)).outcome == "recovers"
+    survival = await judge(database, copy_nodes={("shop", "data"): "m2"}, **inputs)
+    assert "if other pods come first" in worst(survival)
+
+
+async def test_services_that_share_a_replicated_volume_follow_its_copy() -> None:
+    """Their dead pods kept them away from it, through the affinity that joins them."""
+    term = WEB_PODS | {"topologyKey": "kubernetes.io/hostname"}
+    affinity = {"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
+    web = service("web", "m1", volumes=WITH_CLAIM, affinity=affinity)
+    survival = await judge(web, volumes={"data": Volume(claim("Current"), ON_M1)})
+    assert survival.outcome == "recovers"
+
+
+async def test_a_machine_that_serves_nfs_is_needed() -> None:
+    share = {"name": "a", "nfs": {"server": "10.0.0.3", "path": "/srv"}}
+    survival = await judge(service("web", "m1", "m2", volumes=[share]))
+    assert outcomes(survival) == {"m1": "survives", "m2": "survives", "m3": "fails"}
 
 
 async def test_a_volume_counts_also_while_no_pod_uses_it() -> None:
@@ -168,6 +203,9 @@ async def test_files_outside_of_volumes_are_lost() -> None:
     unsaved = {"type": UNSAVED, "status": "True", "message": '{"written": ["/uploads"]}'}
     web.pods[0]["status"]["conditions"].append(unsaved)
     assert worst(await judge(web)).startswith("fails: its files in /uploads")
+    for pod in web.pods:
+        pod["metadata"]["ownerReferences"][0]["kind"] = "DaemonSet"
+    assert worst(await judge(instances=web.pods)).startswith("fails: its files in /uploads")
 
 
 async def test_what_a_next_pod_would_lack_counts() -> None:
@@ -279,7 +317,9 @@ async def test_a_copy_that_may_lose_nothing_does_not_take_over() -> None:
     assert worst(survival).startswith("fails: its copy waits for `decube volumes promote`")
 
 
-@pytest.mark.parametrize(("timeout_s", "expected"), [(40, "recovers"), (300, "fails")])
+@pytest.mark.parametrize(
+    ("timeout_s", "expected"), [(40, "recovers"), (90, "unknown"), (300, "fails")]
+)
 async def test_without_witnesses_the_loss_of_a_copy_depends_on_the_node_timeout(
     timeout_s: float, expected: str
 ) -> None:

@@ -27,11 +27,17 @@ class Simulation(Protocol):
         """Return where one more pod like this one could run."""
 
     def fit_replacements(
-        self, node: str, pods: Mapping[ObjectKey, Collection[str]], *, after_others: bool
+        self,
+        node: str,
+        pods: Mapping[ObjectKey, Collection[str]],
+        *,
+        after_others: bool,
+        copy_nodes: Mapping[ObjectKey, str] | None = None,
     ) -> dict[ObjectKey, Fit]:
         """Return where pods of a node could run without it, one after the other.
 
         `pods` has the only nodes that each may get; none for any. With `after_others`, the node's
-        other replicas have been replaced first. A pod that is newer than the simulation gets no
-        result. Nor does one that was terminating, since its replacement has its room already.
+        other replicas have been replaced first, and those whose claims are in `copy_nodes` have
+        gone there. A pod that is newer than the simulation gets no result. Nor does one that was
+        terminating, since its replacement has its room already.
         """

@@ -28,6 +28,14 @@ def instance_pods(inputs: SurvivalInputs) -> list[Pod]:
     return [pod for pod in pods if is_instance(pod) and is_active(pod)]
 
 
+def stopped_database_effects(inputs: SurvivalInputs) -> Iterator[Effect]:
+    """Yield an effect for each database that has no standby to take over, since none runs."""
+    for workload in filter(is_replicated_database, inputs.observed.objects.values()):
+        if is_stopped(workload):
+            detail = "it is stopped, and needs the machine of its last primary to start"
+            yield Effect(service_of(workload), "unknown", detail, "start it")
+
+
 def database_effects(inputs: SurvivalInputs, machine: str) -> Iterator[Effect]:
     """Yield an effect for each database with an instance on a machine."""
     here = [pod for pod in instance_pods(inputs) if pod["spec"].get("nodeName") == machine]

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from decube.applications.placement.replicas import Replicas
     from decube.applications.status.services import ObservedApplication
     from decube.kube.api import Node, PersistentVolume, PersistentVolumeClaim
+    from decube.kube.metadata import ObjectKey
     from decube.kube.placement.simulation import Simulation
 
 
@@ -50,6 +51,8 @@ class SurvivalInputs:
     server_machines: Collection[str] = ()
     volumes: Mapping[str, Volume] = field(default_factory=dict)
     """By the name of the claim."""
+    copy_nodes: Mapping[ObjectKey, str] = field(default_factory=dict)
+    """By claim, of the whole cluster: other applications' pods also need room beside a copy."""
     entry_points: Sequence[EntryPoint] = ()
     simulation: Simulation | None = None
     exceeded_quota: str = ""

@@ -15,10 +15,11 @@ from decube.applications.status.survival.volumes import claim_names_of
 from decube.kit.net.addresses import parse_address
 from decube.kube import kinds
 from decube.kube.databases.replicated import is_replicated_database
-from decube.kube.metadata import labels_of, name_of, namespace_of
+from decube.kube.metadata import key_of, labels_of, name_of, namespace_of
 from decube.kube.networks import uses_address_pool
 from decube.kube.nodes import node_ips_of
 from decube.kube.pods import is_active, is_ready
+from decube.kube.replicated_volumes import copy_status, wants_copy
 from decube.kube.resource_lists import parse_resources
 
 if TYPE_CHECKING:
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
     from decube.applications.status.types import ApplicationStatus
     from decube.client.kubernetes.resource import Object
     from decube.kube.api import Deployment, Node, Pod, PodSpec, ResourceQuota, Service
+    from decube.kube.metadata import ObjectKey
     from decube.model.servers import ServerInfo
 
 _KINDS: Final = (kinds.REPLICA_SETS, kinds.PERSISTENT_VOLUMES, kinds.RESOURCE_QUOTAS)
@@ -52,6 +54,8 @@ async def read_inputs(
     )
     running, needed = needs.servers()
     hosts = [_machine_of(server, nodes) for server in running]
+    volumes = await _read_volumes(caches, namespace, objects)
+    has_copies = any(wants_copy(volume.claim) for volume in volumes.values())
     return SurvivalInputs(
         observed=observed,
         replicas=replicas,
@@ -61,7 +65,8 @@ async def read_inputs(
         essential_servers={name for name in hosts if len(hosts) - hosts.count(name) < needed},
         servers_needed=needed,
         server_machines=hosts,
-        volumes=await _read_volumes(caches, namespace, objects),
+        volumes=volumes,
+        copy_nodes=await _read_copy_nodes(caches) if has_copies else {},
         entry_points=await _read_entry_points(caches, objects),
         simulation=await needs.simulate_scheduler(),
         exceeded_quota=_exceeded(await caches.list_objects(kinds.RESOURCE_QUOTAS, namespace)),
@@ -90,6 +95,11 @@ async def _read_volumes(
             volume = await get(kinds.PERSISTENT_VOLUMES, "", bound) if bound else None
             volumes[name] = Volume(claim, volume)
     return volumes
+
+
+async def _read_copy_nodes(caches: CachedObjects) -> dict[ObjectKey, str]:
+    claims = await caches.list_objects(kinds.PERSISTENT_VOLUME_CLAIMS)
+    return {key_of(claim): copy.node for claim in claims if (copy := copy_status(claim))}
 
 
 async def _read_entry_points(caches: CachedObjects, objects: Sequence[Object]) -> list[EntryPoint]:

@@ -68,20 +68,24 @@ class ServiceLoss:
         for name, pods in daemon_pods(self._inputs).items():
             if self._here(pods):
                 lone: _Result = ("fails", "it runs only on this machine", "add a machine")
-                yield Effect(name, *(self._judge_remaining(pods) or lone))
+                result = self._judge_files(pods) or self._judge_remaining(pods) or lone
+                yield Effect(name, *result)
 
     def _judge(self, replicas: Replicas, pods: list[Pod]) -> _Result | None:
         pod = self._here(replicas.pods)[0]
         volumes = volumes_of(pod["spec"], self._inputs)
         if any(is_lost_with(volume, self._machine) for volume in volumes):
             return None  # The volume's effect says it all.
-        if paths := [path for own in self._here(pods) for path in _unsaved_paths(own)]:
-            return "fails", f"its files in {paths[0]} are in no volume", "give it a volume for them"
-        if remaining := self._judge_remaining(pods):
-            return remaining
+        if result := self._judge_files(pods) or self._judge_remaining(pods):
+            return result
         if obstacle := self._find_obstacle(replicas, pod) or self._find_doubt(pod):
             return obstacle
         return self._describe_recovery(replicas, pod)
+
+    def _judge_files(self, pods: list[Pod]) -> _Result | None:
+        if paths := [path for own in self._here(pods) for path in _unsaved_paths(own)]:
+            return "fails", f"its files in {paths[0]} are in no volume", "give it a volume for them"
+        return None
 
     def _describe_recovery(self, replicas: Replicas, pod: Pod) -> _Result:
         if volumes := volumes_of(pod["spec"], self._inputs):
@@ -147,15 +151,15 @@ class ServiceLoss:
         lacking = [
             name for name in fit.nodes if name in nodes and not has_image(nodes[name], image)
         ]
-        if not lacking or is_cluster_image(image):  # The servers that are left have it.
+        if not lacking:
             return None
         is_nowhere = len(lacking) == len(fit.nodes)
-        if policy == "Never":
+        if policy == "Never" and not is_cluster_image(image):
             detail = "other machines lack its image, and may not pull it"
             return "fails" if is_nowhere else "unknown", detail, "import the image on each machine"
         if failure := replicas.failure(PREFETCH_FAILURE):
             return "unknown", f"another machine could not get its image: {failure}", ""
-        if is_nowhere:
+        if is_nowhere and not is_cluster_image(image):  # The servers that are left have that.
             return "unknown", "no other machine has its image yet", ""
         return None
 
@@ -193,7 +197,7 @@ class ServiceLoss:
         return "wait until its replicas have spread" if is_due else ""
 
     def _simulate(self, *, after_others: bool) -> Mapping[ObjectKey, Fit]:
-        """Place the machine's pods, first one of each service."""
+        """Place the machine's pods, first one of each service. Those with volumes come later."""
         if (simulation := self._inputs.simulation) is None:
             return {}
         ranked = []
@@ -201,11 +205,13 @@ class ServiceLoss:
             for rank, pod in enumerate(self._here(replicas.pods)):
                 volumes = volumes_of(pod["spec"], self._inputs)
                 if not any(is_lost_with(volume, self._machine) for volume in volumes):
-                    ranked.append((rank, key_of(pod), node_of_copies(volumes)))
-        pods = {key: [node] if node else [] for _, key, node in sorted(ranked)}
+                    ranked.append((bool(volumes), rank, key_of(pod), node_of_copies(volumes)))
+        pods = {key: [node] if node else [] for *_, key, node in sorted(ranked)}
         if not pods:
             return {}
-        return simulation.fit_replacements(self._machine, pods, after_others=after_others)
+        return simulation.fit_replacements(
+            self._machine, pods, after_others=after_others, copy_nodes=self._inputs.copy_nodes
+        )
 
     def _best_fit(self, replicas: Replicas, fits: Mapping[ObjectKey, Fit]) -> Fit | None:
         return fits.get(key_of(self._here(replicas.pods)[0]))

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from msgspec.structs import replace
 
-from decube.applications.status.survival.databases import database_effects, instance_pods
+from decube.applications.status.survival.databases import (
+    database_effects,
+    instance_pods,
+    stopped_database_effects,
+)
 from decube.applications.status.survival.fences import fence_effects
 from decube.applications.status.survival.services import (
     ServiceLoss,
@@ -37,10 +41,12 @@ _OTHER_ADDRESSES: Final = (
 async def judge_survival(inputs: SurvivalInputs, *, names_all_machines: bool) -> Survival:
     """Return the verdict. Unless it `names_all_machines`, it names those of the application."""
     own = _machines_of(inputs)
-    everywhere = list(_present_faults(inputs))
+    everywhere = [*_present_faults(inputs), *stopped_database_effects(inputs)]
+    shares = _shares_of(inputs)
     losses, of_others = [], list(everywhere)
     for machine in sorted({*own, *inputs.nodes, *inputs.essential_servers}):
         effects = [*_entry_point_effects(inputs, machine), *fence_effects(inputs, machine)]
+        effects += _share_effects(shares, inputs, machine)
         if machine in own:
             await asyncio.sleep(0)
             effects += (*volume_effects(inputs, machine), *database_effects(inputs, machine))
@@ -73,6 +79,27 @@ def _present_faults(inputs: SurvivalInputs) -> Iterator[Effect]:
     for name in inputs.unready_services:
         if name not in serving:
             yield Effect(name, "unknown", "it is not ready now")
+
+
+def _shares_of(inputs: SurvivalInputs) -> set[tuple[str, str]]:
+    """Return the services and volumes that use NFS, each with a server."""
+    sources: list[tuple[str, Any]] = [
+        (service_of(pod), source)
+        for pod in cast("list[Pod]", inputs.observed.pods)
+        for source in pod["spec"].get("volumes") or ()
+    ]
+    sources += ((f"volume {n}", v.volume["spec"]) for n, v in inputs.volumes.items() if v.volume)
+    return {(subject, source["nfs"]["server"]) for subject, source in sources if "nfs" in source}
+
+
+def _share_effects(
+    shares: Iterable[tuple[str, str]], inputs: SurvivalInputs, machine: str
+) -> Iterator[Effect]:
+    node = inputs.nodes.get(machine)
+    for subject, server in sorted(shares):
+        if server == machine or (node and server in node_ips_of(node)):
+            detail = "its NFS server is this machine"
+            yield Effect(subject, "fails", detail, "use a replicated volume")
 
 
 def _entry_point_effects(inputs: SurvivalInputs, machine: str) -> Iterator[Effect]:

@@ -10,7 +10,7 @@ from decube.cri.image_names import repository_of
 from decube.kube.local_volumes import is_local_path_volume, node_name_of_local_volume
 from decube.kube.lost_nodes.timing import CUT_OFF_AFTER_S, LOST_AFTER_S
 from decube.kube.metadata import labels_of, name_of
-from decube.kube.replicated_volumes import MAX_LOSS, copy_status, max_loss_s_of
+from decube.kube.replicated_volumes import MAX_LOSS, STALE_S, copy_status, max_loss_s_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -28,12 +28,8 @@ def volume_effects(inputs: SurvivalInputs, machine: str) -> Iterator[Effect]:
         if not is_lost_with(volume, machine) and machine in inputs.essential_servers:
             detail = "no server is left to promote its copy"
             yield Effect(subject, "fails", detail, inputs.advice_on_servers)
-        elif not is_lost_with(volume, machine) and _waits_for_person(volume, inputs, machine):
-            detail = "its copy waits for `decube volumes promote`: it loses more than `max-loss`"
-            yield Effect(subject, "fails", detail, f"raise its annotation {MAX_LOSS}")
         elif not is_lost_with(volume, machine):
-            detail = "its copy takes over, without the last seconds of writes"
-            yield Effect(subject, "recovers", detail)
+            yield _judge_loss(subject, _age_s_max(volume, inputs, machine))
         elif copy is not None:
             detail = f"its copy is not current: {copy.message or copy.state.lower()}"
             yield Effect(subject, "fails", detail)
@@ -69,9 +65,21 @@ def node_of_copies(volumes: Sequence[Volume]) -> str:
     return nodes.pop() if len(nodes) == 1 else ""
 
 
-def _waits_for_person(volume: Volume, inputs: SurvivalInputs, machine: str) -> bool:
+def _age_s_max(volume: Volume, inputs: SurvivalInputs, machine: str) -> float:
+    """Return how old a copy may be at the power cut, so that no failover waits for a person."""
     noticed_s = LOST_AFTER_S if inputs.has_witnesses(machine) else inputs.node_timeout_s
-    return max_loss_s_of(volume.claim) < noticed_s + CUT_OFF_AFTER_S
+    return max_loss_s_of(volume.claim) - noticed_s - CUT_OFF_AFTER_S
+
+
+def _judge_loss(subject: str, age_s_max: float) -> Effect:
+    remedy, promote = f"raise its annotation {MAX_LOSS}", "`decube volumes promote`"
+    if age_s_max < 0:
+        detail = f"its copy waits for {promote}: it loses more than `max-loss`"
+        return Effect(subject, "fails", detail, remedy)
+    if age_s_max < STALE_S:
+        detail = f"its copy may wait for {promote}: it can lose more than `max-loss`"
+        return Effect(subject, "unknown", detail, remedy)
+    return Effect(subject, "recovers", "its copy takes over, without the last seconds of writes")
 
 
 def _remedy(name: str, inputs: SurvivalInputs) -> str:
