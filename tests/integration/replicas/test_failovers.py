@@ -66,7 +66,7 @@ def test_a_lost_node_fails_over_and_rejoins_as_the_copy(db: ReplicatedWriter) ->
     written = db.files() / "log"
     cut_power(db.agent(first))
     last, cut_s = written.read_text(), time.time()  # noqa: TID251 - to compare with a file's time
-    (copy,) = (p for p in db.agent(second).directory.glob("data/storage/*/log") if _is_data(p, db))
+    copy = _log_of_copy(db, second)
     unsent_s = cut_s - copy.stat().st_mtime
     db.wait_for_copies("Missing", 180, node=second, copy_node=first)
     assert_one_instant(db)
@@ -83,9 +83,11 @@ def test_a_lost_node_fails_over_and_rejoins_as_the_copy(db: ReplicatedWriter) ->
     assert written.read_text() == last
 
 
-def _is_data(path: Path, db: ReplicatedWriter) -> bool:
-    volume = json.loads(db.kubectl("get", "pv", path.parent.name, "-o", "json"))
-    return bool(volume["spec"]["claimRef"]["name"] == "data-db-0:copy")
+def _log_of_copy(db: ReplicatedWriter, node: str) -> Path:
+    wanted = {"namespace": db.namespace, "name": "data-db-0:copy"}.items()
+    volumes = json.loads(db.kubectl("get", "pv", "-o", "json"))["items"]
+    (name,) = (v["metadata"]["name"] for v in volumes if wanted <= v["spec"]["claimRef"].items())
+    return db.agent(node).directory.joinpath("data", "storage", name, "log")
 
 
 def test_the_next_leader_completes_a_failover(db: ReplicatedWriter) -> None:
@@ -130,7 +132,7 @@ def test_the_last_copy_outlasts_its_claim_and_the_node_of_its_volume(db: Replica
     """It was erased at once when the deleted volume of the dead node went."""
     first, second = nodes_of(db)
     db.annotate(f"{MAX_LOSS}=0s")
-    (copy,) = (p for p in db.agent(second).directory.glob("data/storage/*/log") if _is_data(p, db))
+    copy = _log_of_copy(db, second)
     cut_power(db.agent(first))
     try:
         db.wait_for_copies("Waiting", 180)
