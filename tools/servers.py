@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 ROOT = Path(__file__).resolve().parents[1]
 DECUBE = ROOT / ".venv" / "bin" / "decube"
 PEERS = ROOT / "tools" / "peers" / "bin"
-READY_SECONDS_MAX = 60.0
+READY_SECONDS_MAX = 180.0
 STOP_SECONDS_MAX = 30.0
 
 

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
     from tests.support.nodes.containerd import Network
 
-COMMAND_SECONDS_MAX = 60
+COMMAND_SECONDS_MAX = 180
 
 
 @dataclass

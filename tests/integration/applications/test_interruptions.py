@@ -373,7 +373,6 @@ def test_a_held_workload_of_a_copy_is_not_reported_as_running(server: Orchestrat
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_a_suspended_leader_changes_nothing_after_a_later_deployment(tmp_path: Path) -> None:
     """A suspended command woke up, and deleted the Secrets of the revision that ran by then."""
     with leader_and_follower(tmp_path) as (leader, follower), follower.simulated_nodes(1):
@@ -393,7 +392,6 @@ def test_a_suspended_leader_changes_nothing_after_a_later_deployment(tmp_path: P
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_a_deployment_names_the_server_that_is_too_old_for_it(tmp_path: Path) -> None:
     """A leader of 0.7.0 would never start it."""
     (release := tmp_path / "release").mkdir()

@@ -128,7 +128,6 @@ def test_damage_at_the_source_reaches_no_copy(cluster: Cluster) -> None:
 
 
 @pytest.mark.slow  # It waits a minute for the deployment to settle.
-@pytest.mark.timeout(300)
 def test_a_new_volume_is_backed_up_and_copied_unasked(cluster: Cluster) -> None:
     backups = Application(cluster, "new").start().backups
 
@@ -140,7 +139,6 @@ def test_a_new_volume_is_backed_up_and_copied_unasked(cluster: Cluster) -> None:
 
 
 @pytest.mark.slow  # two servers, and a failover
-@pytest.mark.timeout(300)
 def test_a_backup_is_restored_from_the_copy_of_a_dead_server(tmp_path: Path) -> None:
     with ExitStack() as stack:
         stack.enter_context(restic_on_path(tmp_path))

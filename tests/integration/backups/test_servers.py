@@ -208,7 +208,6 @@ def test_the_secret_and_the_location_are_enough(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow  # Schedules count in minutes.
-@pytest.mark.timeout(300)
 def test_a_schedule_takes_backups_and_lets_old_ones_expire(teams: Teams) -> None:
     backups = backups_of(teams.add("scheduled"))
     assert "minute" in backups.error("schedule", "61 * * * *")

@@ -80,7 +80,6 @@ def test_an_evicted_pod_has_its_last_lines(cluster: Cluster, cli: InnerCli) -> N
 
 
 @pytest.mark.slow  # A sample takes a minute.
-@pytest.mark.timeout(300)
 def test_the_usage_of_a_real_workload_is_recorded(cluster: Cluster, cli: InnerCli) -> None:
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     metadata = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}}

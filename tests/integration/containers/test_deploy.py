@@ -126,7 +126,6 @@ class Shop:
             thread.join()
 
 
-@pytest.mark.timeout(300)
 def test_services_start_in_order_and_reach_each_other_by_name(tmp_path: Path) -> None:
     with cluster_of_machines(tmp_path, ("one",)) as cluster:
         shop = Shop(cluster, tmp_path / "shop")

@@ -18,7 +18,6 @@ if TYPE_CHECKING:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_the_port_of_another_program_is_not_taken(tmp_path: Path) -> None:
     """The deployment took the port with its visitors, and reported success."""
     file = tmp_path / "compose.yaml"

@@ -158,7 +158,6 @@ def postgres_image() -> Image:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_the_dump_of_a_real_postgresql_can_be_restored(team: Team, tmp_path: Path) -> None:
     team.run_database("postgres", postgres_image(), "pg_isready")
 

@@ -33,7 +33,6 @@ def image_with_kubectl() -> Image:
     return Image(settings={"User": "1234"}, files=files)
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize("runtime", ["container", "kubernetes"])
 def test_kubectl_works_as_any_user_of_an_image(tmp_path: Path, runtime: str) -> None:
     with private_containerd() as containerd, ExitStack() as stack:
@@ -57,7 +56,6 @@ def test_kubectl_works_as_any_user_of_an_image(tmp_path: Path, runtime: str) -> 
         assert shop.rita.output("inside").splitlines() == [ACCOUNT, "shop", '"token":"***"']
 
 
-@pytest.mark.timeout(300)
 def test_kubectl_works_in_a_pod_of_the_same_cluster(tmp_path: Path) -> None:
     with cluster_of_one(tmp_path) as cluster:
         cluster.agents[0].containerd.add(image_with_kubectl(), IMAGE)

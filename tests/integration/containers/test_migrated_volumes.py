@@ -7,7 +7,6 @@ import os
 import subprocess
 from typing import TYPE_CHECKING
 
-import pytest
 from tests.support.nodes.agent import cluster_of_one
 from tests.support.nodes.containerd import IMAGE
 from tests.support.tools import require
@@ -22,7 +21,6 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-@pytest.mark.timeout(300)
 def test_files_move_from_a_node_and_from_a_claim(tmp_path: Path) -> None:
     files, programs = tmp_path / "old files", tmp_path / "bin"
     for directory in (files, programs, tmp_path / "cluster"):

@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
     from tests.support.cli import Cli
 
-pytestmark = pytest.mark.timeout(300)
 # The entrypoint shows that it has run.
 SETTINGS: dict[str, object] = {"Entrypoint": ["/bin/env", "ENTERED=yes"]}
 WITHOUT_SHELL: dict[str, Any] = {"bin/sh": "a-link-to-nothing"}

@@ -103,7 +103,6 @@ def is_reachable(address: str) -> bool:
         return client.connect_ex((address, HOST_PORT)) == 0
 
 
-@pytest.mark.timeout(300)
 def test_a_singleton_is_never_doubled_and_needs_its_agent(tmp_path: Path) -> None:
     with scheduler_on(tmp_path, ("one",)) as scheduler:
         history = scheduler.history

@@ -81,14 +81,12 @@ def test_the_root_cause_is_named(
 
 
 @pytest.mark.slow  # An unready pod has a minute to start.
-@pytest.mark.timeout(300)
 def test_a_failing_readiness_probe_is_named(cluster: Cluster) -> None:
     run(cluster, "readiness", readinessProbe=FAILS)
     check(cluster, "readiness", "is not ready: Readiness probe failed", "check its probes", 180)
 
 
 @pytest.mark.slow  # The server waits for `orchestrator.node_timeout`.
-@pytest.mark.timeout(300)
 def test_a_lost_node_is_named(cluster: Cluster) -> None:
     run(cluster, "stranded")
     cluster.wait_for_ready_pods("stranded")

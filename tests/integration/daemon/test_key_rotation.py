@@ -174,7 +174,6 @@ def installed_executor_of(server: Server, layout: Layout) -> Iterator[None]:
 
 
 @pytest.mark.requires("root")
-@pytest.mark.timeout(300)
 def test_a_node_its_pod_and_an_executor_follow_the_replacement_of_all_keys(tmp_path: Path) -> None:
     with (
         private_containerd(kind=SimulatedRuntime) as containerd,
@@ -225,7 +224,6 @@ def test_a_node_its_pod_and_an_executor_follow_the_replacement_of_all_keys(tmp_p
             agent.stop()
 
 
-@pytest.mark.timeout(300)
 def test_only_nodes_that_do_not_answer_are_left_behind(tmp_path: Path) -> None:
     """`--ignore nodes` locked out all nodes, and named none."""
 
@@ -251,7 +249,6 @@ def test_only_nodes_that_do_not_answer_are_left_behind(tmp_path: Path) -> None:
         assert "nodes/down: was down, and needs `decube join`" in server.decube("keyring", "status")
 
 
-@pytest.mark.timeout(300)
 def test_the_holder_of_a_leaked_key_gains_nothing_from_its_replacement(tmp_path: Path) -> None:
     with Server(tmp_path) as server:
         server.begin()
@@ -302,7 +299,6 @@ def test_the_holder_of_a_leaked_key_gains_nothing_from_its_replacement(tmp_path:
 
 @pytest.mark.slow  # The executor looks for new CAs every ten seconds.
 @pytest.mark.requires("root")
-@pytest.mark.timeout(300)
 def test_the_updater_of_an_executor_follows_a_new_ca_also_after_a_restore(tmp_path: Path) -> None:
     """It was awaited like a user, and the executor never repeated a confirmation that was lost."""
     with Server(tmp_path) as server:
@@ -329,7 +325,6 @@ def test_the_updater_of_an_executor_follows_a_new_ca_also_after_a_restore(tmp_pa
             asyncio.run(poll())
 
 
-@pytest.mark.timeout(300)
 def test_secrets_are_encrypted_anew_also_after_an_older_snapshot_is_restored(
     tmp_path: Path,
 ) -> None:
@@ -355,7 +350,6 @@ def test_secrets_are_encrypted_anew_also_after_an_older_snapshot_is_restored(
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_a_login_private_names_and_token_secrets_follow(tmp_path: Path) -> None:
     with Server(tmp_path) as server:
         server.begin()

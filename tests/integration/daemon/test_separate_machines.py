@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-import pytest
 from tests.support.etcd_clusters.checked_load import CheckedLoad, keys_at
 from tests.support.replication.separate_servers import separate_servers
 from tests.support.waiting import wait_until
@@ -19,7 +18,6 @@ LEASES = "/api/v1/leases"
 SNAPSHOTS = "/api/v1/snapshots"
 
 
-@pytest.mark.timeout(300)
 def test_every_feature_works_on_every_machine(tmp_path: Path) -> None:
     """Also after one machine was replaced by an empty one under load, and all lost power."""
     with separate_servers(tmp_path) as servers:

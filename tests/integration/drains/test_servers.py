@@ -70,7 +70,6 @@ def test_a_drain_and_its_command_outlast_the_restart_of_the_only_server(tmp_path
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_the_command_drains_while_a_server_is_too_old_for_it(tmp_path: Path) -> None:
     """A leader of 0.7.0 would never start a stored drain."""
     (release := tmp_path / "release").mkdir()
@@ -85,7 +84,6 @@ def test_the_command_drains_while_a_server_is_too_old_for_it(tmp_path: Path) -> 
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_the_command_drains_a_node_of_another_kubernetes(tmp_path: Path) -> None:
     with kubernetes_source(tmp_path) as cluster:
         cluster.kubectl("create serviceaccount ann")

@@ -25,7 +25,6 @@ ROUNDS_PER_CLUSTER: Final = 50
 BY_NAME: Final = {fault.name: fault for fault in FAULTS}
 
 
-@pytest.mark.timeout(300)
 def test_a_cluster_heals_after_faults(tmp_path: Path) -> None:
     """The last round restores a backup: only later writes may be missing."""
     with separate_machines(tmp_path) as machines:

@@ -15,7 +15,9 @@ if TYPE_CHECKING:
 
     from tests.support.jobs.fake_server import FakeRun, JobServer
 
-LEASE_S, TTL_S = 15, 8
+LEASE_S = 6
+# For jobs that must outlast a stall of the machine.
+LONG_LEASE_S, TTL_S = 15, 8
 # It ignores SIGTERM, has a child that left its session, and writes the time since the boot.
 STUBBORN = (
     "trap '' TERM; (trap '' TERM; setsid sleep 300) & echo $$; "
@@ -34,7 +36,7 @@ def test_jobs_end_before_another_attempt_starts(
     server: JobServer, executor: ExecutorProcess, tmp_path: Path, how: str
 ) -> None:
     """The server gives the run to others after the lease."""
-    server.lease_s, server.ttl_s = LEASE_S, TTL_S
+    server.lease_s, server.ttl_s = LONG_LEASE_S, TTL_S
     executor.start()
     beat = tmp_path / "beat"
     run, pid = started(server, "sh", "-c", STUBBORN.format(beat))
@@ -57,9 +59,9 @@ def test_a_job_continues_while_a_long_poll_hangs(
     server: JobServer, executor: ExecutorProcess
 ) -> None:
     """Only the responses to long polls moved the deadline, counted from their requests."""
-    server.lease_s, server.ttl_s = LEASE_S, TTL_S
+    server.lease_s, server.ttl_s = LONG_LEASE_S, TTL_S
     executor.start()
-    run, _ = started(server, "sh", "-c", f"echo $$; sleep {LEASE_S}", on_lost="fail")
+    run, _ = started(server, "sh", "-c", f"echo $$; sleep {LONG_LEASE_S}", on_lost="fail")
     server.late_responses.append("/work")
     assert server.wait(run).state == "SUCCEEDED"
 

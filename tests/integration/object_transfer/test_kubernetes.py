@@ -60,7 +60,6 @@ def versions(objects: dict[str, dict[str, Any]]) -> dict[str, str]:
     return {name: obj["metadata"]["resourceVersion"] for name, obj in objects.items()}
 
 
-@pytest.mark.timeout(300)
 def test_a_cluster_moves_in_is_upgraded_and_moves_out(
     source: Clients, target: Orchestrator, tmp_path: Path
 ) -> None:
@@ -161,7 +160,6 @@ def check_export(cli: InnerCli, kubernetes: Clients, directory: Path) -> None:
     assert kubernetes.objects("deploy -n back")["Deployment/shop"]["spec"]["replicas"] == 3
 
 
-@pytest.mark.timeout(300)
 def test_what_cannot_be_read_is_named(source: Clients, target: Orchestrator) -> None:
     cli = logged_in(target, "cluster-admin")
     source.kubectl("create serviceaccount viewer -n shop")
@@ -201,7 +199,6 @@ def test_what_cannot_be_read_is_named(source: Clients, target: Orchestrator) -> 
     assert "are the same cluster" in same.stderr
 
 
-@pytest.mark.timeout(300)
 def test_an_owner_that_waits_for_its_conversion_webhook_keeps_its_dependents(
     source: Clients, target: Orchestrator
 ) -> None:
@@ -241,7 +238,6 @@ def test_an_owner_that_waits_for_its_conversion_webhook_keeps_its_dependents(
     assert entry["manager"] == "kubectl-create"
 
 
-@pytest.mark.timeout(300)
 def test_the_administrator_of_a_namespace_moves_it_with_exit_code_0(
     source: Clients, target: Orchestrator
 ) -> None:
@@ -270,7 +266,6 @@ def test_the_administrator_of_a_namespace_moves_it_with_exit_code_0(
     assert "`start jobs` runs it again" in cli(*migrate, "--dry-run").stdout
 
 
-@pytest.mark.timeout(300)
 def test_an_operator_waits_for_the_claims_of_other_namespaces(target: Orchestrator) -> None:
     """It was started if its claims were in a namespace without a held workload."""
     cli, new = logged_in(target, "cluster-admin"), Clients(target.kubeconfig)

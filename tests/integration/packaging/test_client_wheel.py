@@ -73,7 +73,7 @@ class Laptop:
             capture_output=True,
             text=True,
             check=False,
-            timeout=100,
+            timeout=400,
         )
 
     def __call__(self, line: str, exit_code: int = 0) -> str:

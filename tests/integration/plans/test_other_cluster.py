@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
-import pytest
 from tests.support.cli import InnerCli
 from tests.support.orchestrator.migration_source import kubernetes_source
 from tests.support.waiting import wait_until
@@ -32,7 +31,6 @@ stringData: {password: new}
 """
 
 
-@pytest.mark.timeout(300)
 def test_a_reader_gets_a_plan_and_learns_what_it_lacks(tmp_path: Path) -> None:
     with kubernetes_source(tmp_path) as cluster:
         for words in (

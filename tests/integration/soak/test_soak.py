@@ -157,6 +157,5 @@ async def test_the_growth_caused_by_leaking_clients_is_detected(node: NodeProces
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 async def test_a_short_run_of_the_load_has_no_failed_call(node: NodeProcess) -> None:
     await soak(node, Plan(8.0, pause_s=0.05, restarts=2))

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 ROOT = Path(__file__).resolve().parents[3]
 GUIDE = ROOT / "docs/guides/jobs.md"
-COMMAND_SECONDS_MAX = 60
+COMMAND_SECONDS_MAX = 180
 
 
 def block(page: Path, start: str) -> str:

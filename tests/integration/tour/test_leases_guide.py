@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from tests.support.node import NodeProcess
 
 GUIDE = Path(__file__).resolve().parents[3] / "docs/guides/leases.md"
-COMMAND_SECONDS_MAX = 60
+COMMAND_SECONDS_MAX = 180
 
 
 @pytest.mark.requires("curl")

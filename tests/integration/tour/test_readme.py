@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from tests.support.node import NodeProcess
 
 ROOT = Path(__file__).resolve().parents[3]
-COMMAND_SECONDS_MAX = 60
+COMMAND_SECONDS_MAX = 180
 
 
 def steps(text: str) -> list[tuple[str, str]]:

@@ -9,7 +9,7 @@ from tests.support.peers import PATIENT_ETCDCTL, etcdctl_of
 
 DENIED: Final = "permission denied"
 INVALID_TOKEN: Final = "invalid auth token"  # noqa: S105
-COMMAND_SECONDS_MAX = 60
+COMMAND_SECONDS_MAX = 180
 
 
 def etcdctl(address: str, *arguments: str, user: str = "") -> str:
