@@ -19,7 +19,7 @@ from tests.compatibility.write_cluster_data import (
     state,
 )
 from tests.support.node import DECUBE
-from tests.support.peers import peer
+from tests.support.peers import PATIENT_ETCDCTL, peer
 from tests.support.tar_files import extract_trusted
 
 from decube.db import sync
@@ -71,7 +71,14 @@ def test_a_data_directory_opens_with_all_it_had(tmp_path: Path, engine: str) -> 
     with server_in(tmp_path, engine) as server:
         server.ensure_started()
         check(server, written)
-        command = [peer("etcdctl"), f"--endpoints={server.etcd_address}", "user", "get", "patroni"]
+        command = [
+            peer("etcdctl"),
+            *PATIENT_ETCDCTL,
+            f"--endpoints={server.etcd_address}",
+            "user",
+            "get",
+            "patroni",
+        ]
         assert "Roles: postgres" in subprocess.check_output(command, text=True)
 
 

@@ -10,7 +10,7 @@ import pytest
 from tests.support.cli import Cli
 from tests.support.node import EtcdProcess, NodeProcess
 from tests.support.orchestrator.server import Orchestrator
-from tests.support.peers import peer
+from tests.support.peers import PATIENT_ETCDCTL, peer
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -20,7 +20,7 @@ decube = Cli(reason="the command writes a data directory, and needs no server")
 
 
 def etcdctl(address: str, *arguments: str) -> str:
-    command = [peer("etcdctl"), f"--endpoints={address}", *arguments]
+    command = [peer("etcdctl"), *PATIENT_ETCDCTL, f"--endpoints={address}", *arguments]
     return subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stdout
 
 

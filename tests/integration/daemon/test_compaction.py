@@ -7,7 +7,7 @@ import subprocess
 from typing import TYPE_CHECKING
 
 import httpx2
-from tests.support.peers import peer
+from tests.support.peers import PATIENT_ETCDCTL, peer
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def etcdctl(node: NodeProcess, *arguments: str) -> subprocess.CompletedProcess[str]:
-    command = [peer("etcdctl"), f"--endpoints={node.etcd_address}", *arguments]
+    command = [peer("etcdctl"), *PATIENT_ETCDCTL, f"--endpoints={node.etcd_address}", *arguments]
     return subprocess.run(command, capture_output=True, text=True, timeout=20, check=False)
 
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import grpc
 import httpx2
 from tests.support.pb.decube import decube_pb2_grpc
-from tests.support.peers import peer
+from tests.support.peers import PATIENT_ETCDCTL, peer
 from tests.support.waiting import wait_until
 
 from decube.pb.decube import decube_pb2
@@ -93,7 +93,14 @@ def test_the_page_lists_every_metric_with_its_kind(node: NodeProcess) -> None:
 
 def test_a_store_that_stopped_writing_is_in_metrics_and_log(node: NodeProcess) -> None:
     node.ensure_started()
-    put = [peer("etcdctl"), f"--endpoints={node.etcd_address}", "put", "k", "v" * 100_000]
+    put = [
+        peer("etcdctl"),
+        *PATIENT_ETCDCTL,
+        f"--endpoints={node.etcd_address}",
+        "put",
+        "k",
+        "v" * 100_000,
+    ]
     for _ in range(3):
         assert subprocess.run(put, check=False, timeout=20).returncode == 0
     assert samples(node)["decube_store_latched"] == 0

@@ -18,7 +18,7 @@ from grpc_status import rpc_status
 from tests.support.network.keepalive import has_keepalive_timer
 from tests.support.node import NodeProcess
 from tests.support.pb.decube import decube_pb2_grpc
-from tests.support.peers import peer
+from tests.support.peers import PATIENT_ETCDCTL, peer
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.client.rest import RestClient
@@ -56,7 +56,7 @@ def limited(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
 def etcdctl(
     node: NodeProcess, *arguments: str, typed: str = ""
 ) -> subprocess.CompletedProcess[str]:
-    command = [peer("etcdctl"), f"--endpoints={node.etcd_address}", *arguments]
+    command = [peer("etcdctl"), *PATIENT_ETCDCTL, f"--endpoints={node.etcd_address}", *arguments]
     return subprocess.run(
         command, input=typed, capture_output=True, text=True, timeout=WAIT_S_MAX, check=False
     )

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.access.certificates import TestCa
 from tests.support.etcd.migration import EVERYTHING, Stages, fill, migrate
-from tests.support.peers import peer
+from tests.support.peers import PATIENT_ETCDCTL, peer
 from tests.support.store.backends import embedded
 
 from decube.kit.errors import Exhausted, Invalid
@@ -30,8 +30,8 @@ PASSWORDS = {"root": "root's own", "ada": "ada's own", "cn": ""}
 def etcdctl(address: str, *command: str, user: str = "") -> str:
     """Run etcdctl as a user, and return its output."""
     login = [f"--user={user}:{PASSWORDS[user]}"] if user else []
-    line = [peer("etcdctl"), f"--endpoints={address}", *login, *command]
-    return subprocess.run(line, check=True, capture_output=True, text=True, timeout=30).stdout
+    line = [peer("etcdctl"), *PATIENT_ETCDCTL, f"--endpoints={address}", *login, *command]
+    return subprocess.run(line, check=True, capture_output=True, text=True, timeout=90).stdout
 
 
 async def test_users_and_roles_move(fresh_etcd: Callable[[], str]) -> None:

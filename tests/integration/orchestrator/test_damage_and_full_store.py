@@ -12,6 +12,7 @@ import pytest
 from tests.support.cli import Cli
 from tests.support.node import EtcdProcess
 from tests.support.orchestrator.server import Orchestrator
+from tests.support.peers import PATIENT_ETCDCTL
 from tests.support.store.backends import remote
 from tests.support.tools import require
 from tests.support.waiting import wait_until
@@ -126,7 +127,11 @@ def free_space(address: str) -> None:
     """Do what the manual says after the deletions on an external etcd."""
     cli = Cli({"DECUBE_ENDPOINTS": address}, reason="an external etcd takes no login")
     assert cli("kv", "compact", "--physical").returncode == 0
-    subprocess.run([require("etcdctl"), f"--endpoints={address}", "defrag"], check=True, timeout=60)
+    subprocess.run(
+        [require("etcdctl"), *PATIENT_ETCDCTL, f"--endpoints={address}", "defrag"],
+        check=True,
+        timeout=60,
+    )
     assert cli("kv", "alarm", "disarm").returncode == 0
 
 

@@ -12,7 +12,7 @@ import pytest
 from tests.support.etcd.migration import Stages, contents, fill, migrate
 from tests.support.etcd.restores import restore_snapshot, save_snapshot
 from tests.support.node import EtcdProcess
-from tests.support.peers import etcd_of, peer
+from tests.support.peers import PATIENT_ETCDCTL, etcd_of, peer
 from tests.support.store.backends import embedded, remote, serving
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
@@ -85,7 +85,15 @@ async def test_a_cache_relists_if_a_restored_etcd_has_passed_its_revision(tmp_pa
 
         # Both block the event loop, so the watch cannot resume in between.
         restore_snapshot(etcd, snapshot)
-        put = (peer("etcdctl"), "--endpoints", etcd.etcd_address, "put", "a/new", "1")
+        put = (
+            peer("etcdctl"),
+            *PATIENT_ETCDCTL,
+            "--endpoints",
+            etcd.etcd_address,
+            "put",
+            "a/new",
+            "1",
+        )
         subprocess.run(put, check=True)  # noqa: ASYNC221
         with pytest.raises(Compacted):
             await asyncio.wait_for(changes, WAIT_S_MAX)

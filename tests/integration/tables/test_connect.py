@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.access.certificates import TestCa
 from tests.support.access.tls_node import TlsNode
-from tests.support.peers import peer
+from tests.support.peers import PATIENT_ETCDCTL, peer
 
 from decube.db import AutoIncrement, Indexed, Table, connect
 from decube.kit.errors import Denied, Unavailable
@@ -41,7 +41,7 @@ def etcd_with_users(fresh_etcd: Callable[..., str]) -> str:
         ("user", "grant-role", "seller", "shop"),
         ("auth", "enable"),
     ):
-        line = [peer("etcdctl"), f"--endpoints={address}", *command]
+        line = [peer("etcdctl"), *PATIENT_ETCDCTL, f"--endpoints={address}", *command]
         subprocess.run(line, check=True, capture_output=True, timeout=30)
     return f"http://{address}"
 

@@ -6,7 +6,7 @@ import shutil
 import subprocess
 from typing import TYPE_CHECKING
 
-from tests.support.peers import peer
+from tests.support.peers import PATIENT_ETCDCTL, peer
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 def save_snapshot(etcd: EtcdProcess, directory: Path) -> Path:
     """Save a snapshot in a directory, and return its file."""
     file = directory / "backup"
-    etcdctl = (peer("etcdctl"), "--endpoints", etcd.etcd_address)
+    etcdctl = (peer("etcdctl"), *PATIENT_ETCDCTL, "--endpoints", etcd.etcd_address)
     subprocess.run([*etcdctl, "snapshot", "save", file], check=True)
     return file
 

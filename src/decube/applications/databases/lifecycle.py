@@ -202,10 +202,8 @@ def _plan_single(
 
 def _find_distant_volume(observed: ObservedDatabase, primary: Object) -> DatabasePlan | None:
     """Return a failure if the single server would need the volumes of two nodes."""
-    node, namespace = (
-        observed.nodes_of_claims.get(name_of(primary)),
-        primary["metadata"]["namespace"],
-    )
+    node = observed.nodes_of_claims.get(name_of(primary))
+    namespace = primary["metadata"]["namespace"]
     for name in observed.volumes:
         if node and (other := observed.nodes_of_claims.get(name) or node) != node:
             step = f"run `decube volumes move {name} --to {node} -n {namespace}`, and deploy again"
