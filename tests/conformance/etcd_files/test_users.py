@@ -6,10 +6,9 @@ import subprocess
 from typing import TYPE_CHECKING
 
 from tests.conformance.etcd_files.test_snapshots import restored_etcd
-from tests.conformance.etcdctl.typist import LONG_TIMEOUTS
 from tests.support.cli import Cli
 from tests.support.node import NodeProcess
-from tests.support.peers import peer
+from tests.support.peers import PATIENT_ETCDCTL, peer
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -44,7 +43,7 @@ def each(address: str, commands: str) -> list[tuple[int, str]]:
     """Run a command of etcdctl for each line."""
     found = []
     for line in commands.strip().splitlines():
-        command = [peer("etcdctl"), f"--endpoints={address}", *LONG_TIMEOUTS, *line.split()]
+        command = [peer("etcdctl"), f"--endpoints={address}", *PATIENT_ETCDCTL, *line.split()]
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
         found.append((done.returncode, done.stdout))
     return found

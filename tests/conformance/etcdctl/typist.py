@@ -10,10 +10,10 @@ import subprocess
 import threading
 from typing import NamedTuple
 
+from tests.support.peers import PATIENT_ETCDCTL
+
 # `etcdctl check perf` runs for a minute.
 COMMAND_SECONDS_MAX = 180
-# A busy machine exceeds the defaults, 2 and 5 seconds.
-LONG_TIMEOUTS = ("--dial-timeout=30s", "--command-timeout=30s")
 
 MASKS = (
     (r"127\.0\.0\.1:\d+", "ENDPOINT"),
@@ -81,7 +81,7 @@ class Typist:
     def line(self, arguments: list[str]) -> list[str]:
         values = {"$LEASE": self.lease, "$ENDPOINT": self.endpoint}
         filled = [values.get(argument, argument) for argument in arguments]
-        return [self.program, f"--endpoints={self.endpoint}", *LONG_TIMEOUTS, *filled]
+        return [self.program, f"--endpoints={self.endpoint}", *PATIENT_ETCDCTL, *filled]
 
     def _run_lasting(self, command: Lasting) -> str:
         process = subprocess.Popen(

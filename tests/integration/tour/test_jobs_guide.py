@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.cli import COMMAND_SECONDS_MAX
 from tests.support.jobs.executor_process import ExecutorProcess
 
 if TYPE_CHECKING:
@@ -17,7 +18,6 @@ if TYPE_CHECKING:
 
 ROOT = Path(__file__).resolve().parents[3]
 GUIDE = ROOT / "docs/guides/jobs.md"
-COMMAND_SECONDS_MAX = 180
 
 
 def block(page: Path, start: str) -> str:

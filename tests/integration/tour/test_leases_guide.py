@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.cli import COMMAND_SECONDS_MAX
 
 if TYPE_CHECKING:
     from tests.support.node import NodeProcess
 
 GUIDE = Path(__file__).resolve().parents[3] / "docs/guides/leases.md"
-COMMAND_SECONDS_MAX = 180
 
 
 @pytest.mark.requires("curl")

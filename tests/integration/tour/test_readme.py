@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.cli import COMMAND_SECONDS_MAX
 from tests.support.dev import is_like
 
 from decube.pytest_plugin import temporary_cluster
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
     from tests.support.node import NodeProcess
 
 ROOT = Path(__file__).resolve().parents[3]
-COMMAND_SECONDS_MAX = 180
 
 
 def steps(text: str) -> list[tuple[str, str]]:

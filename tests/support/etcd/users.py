@@ -5,11 +5,11 @@ from __future__ import annotations
 import subprocess
 from typing import Final
 
+from tests.support.cli import COMMAND_SECONDS_MAX
 from tests.support.peers import PATIENT_ETCDCTL, etcdctl_of
 
 DENIED: Final = "permission denied"
 INVALID_TOKEN: Final = "invalid auth token"  # noqa: S105
-COMMAND_SECONDS_MAX = 180
 
 
 def etcdctl(address: str, *arguments: str, user: str = "") -> str:
